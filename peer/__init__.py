@@ -7,7 +7,7 @@ To learn how it works, read these five files first:
 2. ``transfer/swarm/brain.py`` decides which piece to request from which peer.
 3. ``files/store.py`` verifies each piece, and then writes it.
 4. ``transfer/upload/seeder.py`` serves pieces to other peers.
-5. ``agent/plan.py`` decides what a host fetches, and when it switches to a new version.
+5. ``node.py`` puts a :class:`Peer` together.
 
 Programs use it like this::
 
@@ -19,24 +19,27 @@ Programs use it like this::
 
 ``docs/library.md`` is the guide, and ``docs/python.md`` is the reference.
 
-Read the parts in this order, from the lowest layer up:
+Read the core in this order, from the lowest layer up:
 
 * :mod:`.content` describes files as manifests, pieces and hashes.
 * :mod:`.limits` has the limits of a peer, and :mod:`.progress` has what a fetch reports.
 * :mod:`.tasks` owns the threads, and :mod:`.support` has other general tools.
 * :mod:`.trackers` is the one interface to the trackers.
 * :mod:`.files` reads the files that a user shares, and writes those that a download brings.
-* :mod:`.store` keeps the contents of a host, and gives each version a path.
-* :mod:`.transfer` moves pieces between peers, and from origins.
+* :mod:`.transfer` moves pieces between peers.
 * :mod:`.reading` reads verified parts of files for ``peer.open`` and the gateways.
 * :mod:`.fetching` resolves a name and chooses where its bytes come from.
-* :mod:`.agent` keeps on its host what the trackers assign, and carries out rollouts.
 * :mod:`.node` puts a :class:`Peer` together.
 * :mod:`.api` has :func:`share`, :func:`fetch` and the other functions. :mod:`.following` keeps a
-  destination at the newest version, and :mod:`.pushing` has :func:`push`.
+  destination at the newest version.
 * :mod:`.async_peer` has :class:`AsyncPeer`, for asyncio.
-* :mod:`.gateways` serves files to HTTP, Hugging Face, S3 and fsspec clients.
 * :mod:`.cli` has the commands.
+
+The core imports none of these, so you can skip them:
+
+* :mod:`.fleet` has agents, stores, :func:`push` and servers that follow.
+* :mod:`.origins` reads files at a URL.
+* :mod:`.gateways` serves files to HTTP, Hugging Face, S3 and fsspec clients.
 """
 
 import logging
@@ -51,10 +54,6 @@ if TYPE_CHECKING:
     from peer.api import open as open
     from peer.api import path as path
     from peer.api import share as share
-    from peer.api.publishing import PublishedArtifact as PublishedArtifact
-    from peer.api.publishing import publish_artifact as publish_artifact
-    from peer.api.publishing import publish_url as publish_url
-    from peer.api.pushing import push as push
     from peer.async_peer import AsyncFile as AsyncFile
     from peer.async_peer import AsyncPeer as AsyncPeer
     from peer.content.manifest import FileEntry as FileEntry
@@ -64,14 +63,18 @@ if TYPE_CHECKING:
     from peer.content.manifest import Symlink as Symlink
     from peer.fetching.resolver import Resolved as Resolved
     from peer.files.partial import BeingFetched as BeingFetched
+    from peer.fleet.api import push as push
+    from peer.fleet.pushing import NotPushed as NotPushed
+    from peer.fleet.pushing import NotRolledOut as NotRolledOut
+    from peer.fleet.pushing import Pushed as Pushed
     from peer.following.follower import Following as Following
     from peer.limits import PeerLimits as PeerLimits
     from peer.node import Peer as Peer
+    from peer.origins.api import PublishedArtifact as PublishedArtifact
+    from peer.origins.api import publish_artifact as publish_artifact
+    from peer.origins.api import publish_url as publish_url
     from peer.progress import Fetched as Fetched
     from peer.progress import Progress as Progress
-    from peer.pushing import NotPushed as NotPushed
-    from peer.pushing import NotRolledOut as NotRolledOut
-    from peer.pushing import Pushed as Pushed
     from peer.transfer.announce.publishing import Shared as Shared
     from peer.transfer.download.downloader import Cancelled as Cancelled
     from peer.transfer.download.downloader import Download as Download
@@ -93,9 +96,9 @@ else:
             "limits": "PeerLimits",
             "node": "Peer Settings",
             "progress": "Fetched Progress",
-            "pushing": "NotPushed NotRolledOut Pushed",
-            "api.pushing": "push",
-            "api.publishing": "PublishedArtifact publish_artifact publish_url",
+            "fleet.pushing": "NotPushed NotRolledOut Pushed",
+            "fleet.api": "push",
+            "origins.api": "PublishedArtifact publish_artifact publish_url",
             "files.partial": "BeingFetched",
         },
         renamed={"Link": "Symlink"},

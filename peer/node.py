@@ -22,10 +22,8 @@ from typing import TYPE_CHECKING, Any, BinaryIO, Final, NoReturn, Self, TypeVar,
 
 from peer.content.file_filter import patterns_of
 from peer.content.manifest import Manifest
-from peer.fetching.bad_releases import warn_of_bad_release
 from peer.fetching.cancelling import cancellable, either
 from peer.fetching.fetcher import Fetcher
-from peer.fetching.host import Host
 from peer.fetching.left_partials import clear_left_partials
 from peer.fetching.resolver import Resolved, Resolver
 from peer.fetching.sources import Sources
@@ -34,8 +32,11 @@ from peer.files.listing import list_path
 from peer.files.resume import LocalPieces
 from peer.files.selection import Selection
 from peer.files.shareable import check_each
+from peer.fleet.fetching.bad_releases import warn_of_bad_release
+from peer.fleet.fetching.host import Host
 from peer.following.follower import Following
 from peer.limits import PeerLimits
+from peer.origins.known import KnownOrigins
 from peer.progress import Fetched, Progress
 from peer.support.collector import close_outside_collector
 from peer.support.counters import FetchCounters
@@ -57,11 +58,9 @@ from peer.transfer.announce.tracker_location import TrackerLocation
 from peer.transfer.download.downloader import Download, DownloadOptions
 from peer.transfer.download.pool import PeerPool
 from peer.transfer.download.request import FetchRequest, ResolvedRequest, until
-from peer.transfer.origin.known import KnownOrigins
 from peer.transfer.protocol.replies import asked_text
 from peer.transfer.protocol.tls import PeerTls
 from tracker_raft.client import TrackerClient
-from tracker_raft.client.calls.copies import VersionCopies
 from tracker_raft.client.references import Reference, record_of, reference_of
 from tracker_raft.client.tracker_client import (
     AddressesOrCluster,
@@ -70,6 +69,7 @@ from tracker_raft.client.tracker_client import (
 )
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest, P2PError
+from tracker_raft.fleet.client.calls.copies import VersionCopies
 from tracker_raft.protocol.commands import (
     FileRecord,
     check_new_name,
@@ -101,13 +101,13 @@ from tracker_raft.support.system.this_machine import host_name
 
 if TYPE_CHECKING:
     from peer.fetching.opening import Opener
-    from peer.pushing import Pushed
+    from peer.fleet.pushing import Pushed
+    from peer.fleet.store import ContentStore
+    from peer.origins.fetching import Read
+    from peer.origins.lingering import Lingering
     from peer.reading.file_object import VersionFile
     from peer.reading.index import Index
-    from peer.store import ContentStore
     from peer.transfer.monitoring import PeerMonitoring
-    from peer.transfer.origin.fetching import Read
-    from peer.transfer.origin.lingering import Lingering
     from tracker_raft.support.http.port import Handler
 
 _Method = TypeVar("_Method", bound=Callable[..., Any])
@@ -565,8 +565,8 @@ class Peer:
             >>> with peer.Peer() as one:
             ...     one.push("model.bin", "models/c", tag="stable", meta={"step": 120})
         """
-        from peer.pushing import Push, PushRequest  # most programs push nothing
-        from peer.pushing.request import default_name, path_of
+        from peer.fleet.pushing import Push, PushRequest  # most programs push nothing
+        from peer.fleet.pushing.request import default_name, path_of
 
         base = None if base is None else reference_of(base)
         request = PushRequest(
@@ -1224,7 +1224,7 @@ class Peer:
     ) -> Read | None:
         """Read a name that has an origin, together with other peers, for an agent.
 
-        ``place`` gets the id of the draft (:mod:`peer.transfer.origin`) and returns the
+        ``place`` gets the id of the draft (:mod:`peer.origins`) and returns the
         destination. Serve the result by :meth:`publish_read`. None: the name has no origin, or is
         published by now.
         """
@@ -1243,8 +1243,8 @@ class Peer:
     ) -> None:
         """Serve the files that were read from an origin, which now lie at ``scanned``, and publish
         them as ``name``. Errors of the trackers pass through."""
-        from peer.transfer.origin.lingering import Lingering
-        from peer.transfer.origin.publishing import publish_read
+        from peer.origins.lingering import Lingering
+        from peer.origins.publishing import publish_read
 
         if self._lingering is None:
             self._lingering = Lingering(self._service, self.trackers, self.scope)

@@ -93,7 +93,7 @@ class Fetched(AsJson, _MaySeed):
     holes: int = 0
     """Bytes of pieces that are all zeros. They are created locally and not fetched."""
     bytes_read: int = 0
-    """Bytes that this machine read at the origin of the name (:mod:`peer.transfer.origin`)."""
+    """Bytes that this machine read at the origin of the name (:mod:`peer.origins`)."""
     already_there: bool = False
     """The destination already held this content; nothing was fetched or written."""
     by_agent: bool = False

@@ -59,14 +59,18 @@ VALUES = {"random.Random", "pathlib.Path", "datetime.datetime", "threading.Lock"
 VALUES |= {"datetime.UTC"}
 """Types that a pure module may name: it is handed them, or they reach nothing outside."""
 
-PURE_PACKAGES = ("tracker_raft/machine/", "tracker_raft/protocol/", "tracker_raft/raft/")
+PURE_PACKAGES = (
+    *(f"tracker_raft/{part}machine/" for part in ("", "fleet/", "origins/")),
+    *(f"tracker_raft/{part}protocol/" for part in ("", "fleet/", "origins/")),
+    "tracker_raft/raft/",
+)
 """Pure as a whole, but for :data:`EDGES`. Any other module is pure if its docstring says "Pure"."""
 
 PURE_WITHOUT_LABEL = {
     "peer/limits.py",
     "tracker_raft/config.py",
     "tracker_raft/errors.py",
-    "tracker_raft/server/assignments.py",
+    "tracker_raft/fleet/server/assignments.py",
     "tracker_raft/server/invitations.py",
     "tracker_raft/server/peer_polls.py",
     "tracker_raft/versions.py",
@@ -253,15 +257,15 @@ WALL_CLOCK = {
     "peer/files/written.py": "the age of a follower's record, also after a reboot",
     "peer/following/kept.py": "the age of a kept version, also after a reboot",
     "tracker_raft/support/system/process_start.py": "the start of a process, for earlier releases",
-    "peer/cli/store.py": "how long ago, for people",
-    "peer/agent/guard.py": "the age of a file, also after a restart",
+    "peer/fleet/cli/store.py": "how long ago, for people",
+    "peer/fleet/agent/guard.py": "the age of a file, also after a restart",
     "peer/gateways/hub/xet.py": "clients expect the end of a token by it",
     "peer/gateways/s3/gateway.py": "clients compare the dates of objects",
-    "peer/store/local/bindings.py": "the age of a binding, also after a reboot",
+    "peer/fleet/store/local/bindings.py": "the age of a binding, also after a reboot",
     "peer/cli/display.py": "how long ago, for people",
-    "peer/store/upkeep.py": "the age of verifications, also after a restart",
-    "peer/store/disk.py": "stored files are dated by it",
-    "peer/agent/heartbeat.py": "orders the starts of an agent",
+    "peer/fleet/store/upkeep.py": "the age of verifications, also after a restart",
+    "peer/fleet/store/disk.py": "stored files are dated by it",
+    "peer/fleet/agent/heartbeat.py": "orders the starts of an agent",
     "peer/files/hash_cache.py": "stamps of files are compared with it",
     "peer/files/store.py": "so are those of a file that was fetched",
     "tracker_raft/identity/issuer.py": "from when on a certificate is valid",
@@ -371,8 +375,8 @@ WRITES_OF_PATHS = {
     *("symlink_to", "hardlink_to", "chmod", "lchmod"),
 }
 PAST_THE_SEAM = {
-    "peer/store/disk.py": "the seam",
-    "peer/store/copying.py": "writes to the destination of a user, never into the store",
+    "peer/fleet/store/disk.py": "the seam",
+    "peer/fleet/store/copying.py": "writes to the destination of a user, never into the store",
 }
 
 
@@ -395,12 +399,12 @@ def disk_writes(nodes: Iterable[ast.AST]) -> Iterator[ast.Call]:
 def test_the_store_writes_through_its_seam() -> None:
     """Broken: a write that the simulation can neither fail nor drop at a power cut."""
     found = []
-    for path in sources("peer/store"):
+    for path in sources("peer/fleet/store"):
         if shown(path) not in PAST_THE_SEAM:
             uses = [one for one in outside(path) if WRITES_OF_OS.fullmatch(one[0])]
             uses += [(ast.unparse(call.func), call.lineno) for call in disk_writes(syntax(path))]
             found += [f"{shown(path)}:{line} {used}" for used, line in uses]
-    offenders(found, "writes of the store go through peer.store.disk")
+    offenders(found, "writes of the store go through peer.fleet.store.disk")
 
 
 @pytest.mark.parametrize(

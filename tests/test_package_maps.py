@@ -13,11 +13,13 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).resolve().parent.parent
-ENTRIES_MAX = {"tracker_raft": 17, "peer": 19}
+ENTRIES_MAX = {"tracker_raft": 19, "peer": 19}
 UNMAPPED_MAX = 5
 """A package with no more modules than this needs no map."""
 COLLECTIONS = {"support"}
 """Their parts belong to different layers, so a contract names the parts."""
+OTHER_PARTS = {"fleet", "origins", "gateways"}
+"""A contract of their own keeps the core from importing them."""
 
 PACKAGES = sorted(
     ".".join(path.parent.relative_to(ROOT).parts)
@@ -119,7 +121,7 @@ def test_a_layers_contract_names_each_top_level_entry(package):
     for collection in (f"{package}.{name}" for name in COLLECTIONS):
         if any(module.startswith(f"{collection}.") for module in layered):
             layered.add(collection)
-    omitted = sorted(entries(package) - layered)
+    omitted = sorted(entries(package) - layered - {f"{package}.{name}" for name in OTHER_PARTS})
     assert not omitted, f"add these to a layers contract in pyproject.toml: {omitted}"
 
 

@@ -6,32 +6,34 @@ import pytest
 import quick
 
 SOURCES = {
-    Path("tests/unit/peer/store/test_room.py"): "from store_driver import fill\n",
-    Path("tests/unit/peer/agent/test_plan.py"): "from peer.limits import PeerLimits\n",
+    Path("tests/unit/peer/fleet/store/test_room.py"): "from store_driver import fill\n",
+    Path("tests/unit/peer/fleet/agent/test_plan.py"): "from peer.limits import PeerLimits\n",
     Path("tests/unit/tracker_raft/node/test_node.py"): "",
     Path("tests/integration/peer/test_api.py"): "",
-    Path("tests/integration/peer/agent/test_agent.py"): "from peer.store import disk, pins\n",
-    Path("tests/integration/tracker_raft/admin/kubernetes/test_restore.py"): "",
+    Path(
+        "tests/integration/peer/fleet/agent/test_agent.py"
+    ): "from peer.fleet.store import disk, pins\n",
+    Path("tests/integration/tracker_raft/fleet/kubernetes/test_restore.py"): "",
 }
 
 
 @pytest.mark.parametrize(
     ("changed", "chosen"),
     [
-        ("peer/store/room.py", {"test_room"}),
-        ("peer/store/local/links.py", {"test_room"}),
-        ("peer/store/pins.py", {"test_room", "test_agent"}),
-        ("peer/store/__init__.py", {"test_room", "test_agent"}),
-        ("peer/agent/plan.py", {"test_plan", "test_agent"}),
+        ("peer/fleet/store/room.py", {"test_room"}),
+        ("peer/fleet/store/local/links.py", {"test_room"}),
+        ("peer/fleet/store/pins.py", {"test_room", "test_agent"}),
+        ("peer/fleet/store/__init__.py", {"test_room", "test_agent"}),
+        ("peer/fleet/agent/plan.py", {"test_plan", "test_agent"}),
         ("peer/limits.py", {"test_plan", "test_api"}),
         ("peer/api/calls.py", {"test_api"}),
         ("tracker_raft/node/tracker.py", {"test_node"}),
-        ("tracker_raft/admin/kubernetes/restoring/rules.py", {"test_restore"}),
+        ("tracker_raft/fleet/kubernetes/restoring/rules.py", {"test_restore"}),
         ("tests/integration/peer/test_api.py", {"test_api"}),
         ("tests/integration/peer/conftest.py", {"test_api", "test_agent"}),
         ("tests/drivers/store_driver.py", {"test_room"}),
-        ("tests/unit/peer/agent/test_plan.py", {"test_plan"}),
-        ("tests/unit/peer/agent/test_deleted.py", set()),
+        ("tests/unit/peer/fleet/agent/test_plan.py", {"test_plan"}),
+        ("tests/unit/peer/fleet/agent/test_deleted.py", set()),
         ("tests/conftest.py", {"test_room", "test_plan", "test_node"}),
         ("docs/agent.md", {"test_docs"}),
         ("LICENSE", set()),

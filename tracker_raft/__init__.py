@@ -38,7 +38,7 @@ guide.
 The core, in reading order:
 
 * :mod:`.protocol` declares the operations, their replies and the entries of the log.
-* :mod:`.machine` is the replicated state machine. Rollouts advance and halt there.
+* :mod:`.machine` is the replicated state machine.
 * :mod:`.raft` elects a leader and commits writes.
 * :mod:`.server` serves the clients of one tracker, and :mod:`.node` runs it in a program.
 * :mod:`.client` has ``TrackerClient``, and :mod:`.cluster` has ``Cluster``.
@@ -50,10 +50,15 @@ All of them use these:
 * :mod:`.identity` has keys, certificates and roles.
 * :mod:`.support` has sockets, output and other general tools.
 
-These stand on the core:
+These complete the core:
 
 * :mod:`.cli` has the commands, and :mod:`.admin` has monitoring, diagnosis and backups.
 * :mod:`.testing` breaks a cluster on purpose, and checks what an application saw.
+
+The core imports neither of these, so you can skip them:
+
+* :mod:`.fleet` has placements, pushes and rollouts.
+* :mod:`.origins` has the names that are bound to a URL.
 
 :mod:`.commands` is a deprecated name. This package never imports ``peer``.
 ``docs/internals/architecture.md`` follows one write, one fetch and one rollout through the code.
@@ -109,9 +114,7 @@ if TYPE_CHECKING:
     from tracker_raft.client import UserState as UserState
     from tracker_raft.client import VersionCopies as VersionCopies
     from tracker_raft.client import Watch as Watch
-    from tracker_raft.client.calls.copies import HeldCopies as HeldCopies
     from tracker_raft.client.calls.invitations import InvitationStream as InvitationStream
-    from tracker_raft.client.rollout_wait import WaitFailure as WaitFailure
     from tracker_raft.client.trust.this_user import join as join
     from tracker_raft.cluster import Cluster as Cluster
     from tracker_raft.cluster.status import NodeReport as NodeReport
@@ -144,6 +147,12 @@ if TYPE_CHECKING:
     from tracker_raft.errors import Unavailable as Unavailable
     from tracker_raft.errors import UnknownOperation as UnknownOperation
     from tracker_raft.errors import Unsupported as Unsupported
+    from tracker_raft.fleet.client.calls.copies import HeldCopies as HeldCopies
+    from tracker_raft.fleet.client.rollout_wait import WaitFailure as WaitFailure
+    from tracker_raft.fleet.protocol.failure_codes import FailureCode as FailureCode
+    from tracker_raft.fleet.protocol.presence import Presence as Presence
+    from tracker_raft.fleet.protocol.presence import ServerReport as ServerReport
+    from tracker_raft.fleet.protocol.releases import ReleaseState as ReleaseState
     from tracker_raft.identity.credentials import Credentials as Credentials
     from tracker_raft.identity.secret import new_secret as new_secret
     from tracker_raft.identity.signer_trust import SignerTrust as SignerTrust
@@ -165,13 +174,9 @@ if TYPE_CHECKING:
     from tracker_raft.protocol.commands import RotateMode as RotateMode
     from tracker_raft.protocol.commands import SwitchState as SwitchState
     from tracker_raft.protocol.commands import TurnStep as TurnStep
-    from tracker_raft.protocol.failure_codes import FailureCode as FailureCode
     from tracker_raft.protocol.meta import Meta as Meta
     from tracker_raft.protocol.operation import Operation as Operation
-    from tracker_raft.protocol.presence import Presence as Presence
-    from tracker_raft.protocol.presence import ServerReport as ServerReport
     from tracker_raft.protocol.publishers import PublisherList as PublisherList
-    from tracker_raft.protocol.releases import ReleaseState as ReleaseState
     from tracker_raft.settings import Settings as Settings
 else:
     __getattr__, __dir__, __all__ = exports.attach(
@@ -183,7 +188,7 @@ else:
             "Quota QuotaUse Release Reply RequestedRole RetentionPolicy Rollout RolloutHost "
             "Switches SwitchFailure Tagged TrackerClient Turn Undone UserState Watch "
             "Committed Draining MissingCopies Staged VersionCopies AsyncTrackerClient",
-            "client.rollout_wait": "RolloutFailed WaitFailure",
+            "fleet.client.rollout_wait": "RolloutFailed WaitFailure",
             "client.tracker_status": "TrackerStatus",
             "client.trust.this_user": "join",
             "cluster": "Cluster",
@@ -195,12 +200,12 @@ else:
             "Refused Removed SessionExpired ShuttingDown TooFewHosts TooLarge Unavailable "
             "UnknownOperation Unsupported",
             "protocol.changes": "Change ChangeKind",
-            "protocol.failure_codes": "FailureCode",
-            "protocol.presence": "Presence ServerReport",
+            "fleet.protocol.failure_codes": "FailureCode",
+            "fleet.protocol.presence": "Presence ServerReport",
             "protocol.commands": "AccessRole AgentReport AgentState ContentId FetchState "
             "FileRecord Level NamespaceRole NewFile PeerRecord RequestState RolloutState "
             "RotateMode SwitchState TurnStep",
-            "client.calls.copies": "HeldCopies",
+            "fleet.client.calls.copies": "HeldCopies",
             "client.calls.invitations": "InvitationStream",
             "cluster.status": "NodeReport",
             "identity.credentials": "Credentials",
@@ -210,7 +215,7 @@ else:
             "protocol.meta": "Meta",
             "protocol.operation": "Operation",
             "protocol.publishers": "PublisherList",
-            "protocol.releases": "ReleaseState",
+            "fleet.protocol.releases": "ReleaseState",
             "settings": "Settings",
         },
         renamed={"Swarm": "PeerPage"},

@@ -145,8 +145,8 @@ class Features:
     do those of a halted version."""
 
     reasons = Feature(9)
-    """One table decides what may be deleted (:mod:`tracker_raft.protocol.reasons`), and a version
-    beyond its retention goes when its last reason ends."""
+    """One table decides what may be deleted (:mod:`tracker_raft.fleet.protocol.reasons`), and a
+    version beyond its retention goes when its last reason ends."""
     requested_trims = Feature(9)
     """The sweep drops versions only after a user has set the retention."""
     backup_contents = Feature(9)
@@ -179,19 +179,19 @@ class Features:
     dropped_names = Feature(10)
     """The trackers remember the name of a dropped content, so that its downloads go on."""
     failure_codes = Feature(10)
-    """An agent's failure carries a code (:mod:`tracker_raft.protocol.failure_codes`)."""
+    """An agent's failure carries a code (:mod:`tracker_raft.fleet.protocol.failure_codes`)."""
     narrow_wins = Feature(10)
     """A commit that makes no version overtakes other pushes only on the references that it asks
-    for (:mod:`tracker_raft.machine.push_order`)."""
+    for (:mod:`tracker_raft.fleet.machine.push_order`)."""
     rolled_out_pushes = Feature(10)
     """A push is finished once its rollout has completed, unless that is rolled back."""
     reference_histories = Feature(10)
-    """Each reference has a history of its own (:mod:`tracker_raft.machine.names.lineage`)."""
+    """Each reference has a history of its own (:mod:`tracker_raft.fleet.machine.lineage`)."""
     job_results = Feature(10)
     """The trackers remember what an unfinished job has published."""
     server_presence = Feature(10)
     """Agents say whether their servers are there, and absence is no evidence
-    (:mod:`tracker_raft.machine.placement.rollouts.service`)."""
+    (:mod:`tracker_raft.fleet.machine.rollouts.service`)."""
     soaks = Feature(10)
     """A placement says how long a server must outlive its load."""
     bounded_entries = Feature(10)
@@ -199,7 +199,7 @@ class Features:
 
     single_repairs = Feature(11)
     """A job takes at most one other change out of a failed release, so retention spares no further
-    provisional versions (:mod:`tracker_raft.machine.placement.rollouts.provisional`)."""
+    provisional versions (:mod:`tracker_raft.fleet.machine.rollouts.provisional`)."""
 
 
 # The same numbers, for code that has only a number: requests, clients and messages.

@@ -20,7 +20,7 @@ from bench.harness.children import End
 from bench.harness.hosts import hosts
 from bench.harness.waiting import wait_until
 from peer import Peer, Shared
-from tracker_raft.protocol.placements import RolloutState
+from tracker_raft.fleet.protocol.placements import RolloutState
 
 NAME, TAG = "model", "stable"
 

@@ -30,7 +30,7 @@ from bench.harness.waiting import wait_quiet, wait_until
 from peer import Peer
 from peer.content.manifest import content_id
 from peer.files.scan import scan
-from peer.store import ContentStore
+from peer.fleet.store import ContentStore
 from tracker_raft.client import TrackerClient
 
 FACTOR = 10

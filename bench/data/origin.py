@@ -1,6 +1,6 @@
 """``origin``: many peers want a file that only a slow server has.
 
-All of them together read it once (:mod:`peer.transfer.origin`). Beside it:
+All of them together read it once (:mod:`peer.origins`). Beside it:
 
 * a peer that is reading is killed at half of the file, or the leader of the trackers
 * one peer reads all of it, and the others begin when it has published the name

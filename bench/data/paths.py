@@ -21,8 +21,8 @@ from peer import Peer
 from peer.content.manifest import content_id
 from peer.files.removal import remove
 from peer.files.scan import scan
-from peer.store import ContentStore
-from peer.store.local.location import advertised
+from peer.fleet.store import ContentStore
+from peer.fleet.store.local.location import advertised
 from tracker_raft.protocol.commands import ContentId, FileRecord
 
 CALLS = 200

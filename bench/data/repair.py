@@ -22,7 +22,7 @@ import click
 from bench.harness import measure
 from bench.harness.hosts import Host, hosts
 from bench.harness.waiting import LIMIT_S, wait_until
-from peer.agent.heartbeat import LEASE_S
+from peer.fleet.agent.heartbeat import LEASE_S
 
 COPIES = 2
 WAIT_S = LIMIT_S - 10

@@ -23,7 +23,7 @@ from bench.harness.children import End
 from bench.harness.fleets import OurFleet
 from bench.harness.memory import TMPFS
 from peer import Peer
-from tracker_raft.protocol.placements import RolloutState
+from tracker_raft.fleet.protocol.placements import RolloutState
 
 TAG = "stable"
 TINY, TENTH = "models/tiny", "models/tenth"

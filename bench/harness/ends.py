@@ -190,10 +190,10 @@ def fetch(name: str, out: Path, trackers: str, *identity: str) -> None:
 
 def agent(store: str, trackers: str) -> None:
     from peer import Peer
-    from peer.agent.ownership import listening, owned
-    from peer.cli.agent import WATCH_S
+    from peer.fleet.agent.ownership import listening, owned
+    from peer.fleet.cli.agent import WATCH_S
+    from peer.fleet.store import ContentStore
     from peer.gateways.host import HostAgent
-    from peer.store import ContentStore
 
     contents = ContentStore(Path(store))
     with (

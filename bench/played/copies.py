@@ -1,4 +1,4 @@
-"""Reports a played host's copies and ready names, as :mod:`peer.agent.copy_reports` does."""
+"""Reports a played host's copies and ready names, as :mod:`peer.fleet.agent.copy_reports` does."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ from bench.played import tally
 from bench.played.caller import Caller
 from bench.played.loop import Repeat
 from bench.played.tally import World
-from peer.agent.copy_reports import GAP_S, GATHER_S
-from peer.agent.heartbeat import CALL_S, RETRY_S
-from peer.agent.reports import to_report
+from peer.fleet.agent.copy_reports import GAP_S, GATHER_S
+from peer.fleet.agent.heartbeat import CALL_S, RETRY_S
+from peer.fleet.agent.reports import to_report
 from tracker_raft.errors import Conflict, P2PError
-from tracker_raft.protocol.copies import ReadHeldCopies, ReportCopies
+from tracker_raft.fleet.protocol.copies import ReadHeldCopies, ReportCopies
 
 ROOM_BYTES = 10**12
 

@@ -13,16 +13,17 @@ from bench.played.loop import Repeat
 from bench.played.presence import Heartbeat, SwarmLease
 from bench.played.server import Server
 from bench.played.tally import World
-from peer.agent import assignments, dropped
-from peer.agent.heartbeat import RETRY_S
+from peer.fleet.agent import assignments, dropped
+from peer.fleet.agent.heartbeat import RETRY_S
 from peer.transfer.announce import invited
-from tracker_raft.client.agent_replies import AgentLease
-from tracker_raft.client.calls import invitations, placements
+from tracker_raft.client.calls import invitations
 from tracker_raft.client.results import Assignments
 from tracker_raft.errors import NotFound, P2PError
-from tracker_raft.protocol.assignment_changes import KnownRows
+from tracker_raft.fleet.client.agent_replies import AgentLease
+from tracker_raft.fleet.client.calls import placements
+from tracker_raft.fleet.protocol.assignment_changes import KnownRows
+from tracker_raft.fleet.protocol.turns import SwitchState
 from tracker_raft.protocol.commands import AgentReport, AwaitAssignments, Invitations, ReadDropped
-from tracker_raft.protocol.turns import SwitchState
 from tracker_raft.support.backoff import backoff_s
 
 FIRST_SOURCE = IPv4Address("127.7.0.1")

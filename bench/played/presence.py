@@ -1,5 +1,5 @@
-"""The leases of a played host: its heartbeat (:mod:`peer.agent.heartbeat`), and its place in swarms
-(:mod:`peer.transfer.announce.lease`)."""
+"""The leases of a played host: its heartbeat (:mod:`peer.fleet.agent.heartbeat`), and its place in
+swarms (:mod:`peer.transfer.announce.lease`)."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ from bench.played import tally
 from bench.played.caller import Caller
 from bench.played.loop import Repeat
 from bench.played.tally import World
-from peer.agent import heartbeat
-from peer.agent.signers import SIGNERS_LABEL
+from peer.fleet.agent import heartbeat
+from peer.fleet.agent.signers import SIGNERS_LABEL
 from peer.transfer.announce import lease
-from tracker_raft.client.agent_replies import AgentLease
 from tracker_raft.errors import NotFound, P2PError
+from tracker_raft.fleet.client.agent_replies import AgentLease
 from tracker_raft.protocol.commands import (
     AgentReport,
     JoinMany,

@@ -1,5 +1,5 @@
 """One placed name on a played host: its fetch, and the switch of its server, which always succeeds.
-:mod:`peer.agent.switching` chooses the steps."""
+:mod:`peer.fleet.agent.switching` chooses the steps."""
 
 from __future__ import annotations
 
@@ -8,17 +8,18 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from bench.played.loop import Repeat
-from peer.agent.heartbeat import CALL_S, RETRY_S
-from peer.agent.switches import _must_pause, _Pause
-from peer.agent.switching import Name, Running, Step, needs_turn, steps_for
+from peer.fleet.agent.heartbeat import CALL_S, RETRY_S
+from peer.fleet.agent.switches import _must_pause, _Pause
+from peer.fleet.agent.switching import Name, Running, Step, needs_turn, steps_for
+from peer.fleet.store.local.journal import Entry
 from peer.limits import PeerLimits
-from peer.store.local.journal import Entry
 from peer.transfer.announce.lease import CALL_DEADLINE_S
 from peer.transfer.announce.trackers import SKIP_MAX, PeerFinder
 from peer.transfer.download.peer_search import served_pause_s
-from tracker_raft.client.calls.turns import turn_of
 from tracker_raft.client.results import Assignment, Turn
 from tracker_raft.errors import P2PError
+from tracker_raft.fleet.client.calls.turns import turn_of
+from tracker_raft.fleet.protocol.turns import TurnStep
 from tracker_raft.identity.tickets import RENEW_S
 from tracker_raft.protocol.commands import (
     AgentReport,
@@ -29,7 +30,6 @@ from tracker_raft.protocol.commands import (
     ReportSwitch,
     ready_mark,
 )
-from tracker_raft.protocol.turns import TurnStep
 
 if TYPE_CHECKING:
     from bench.played.host import Host

@@ -3,7 +3,7 @@
 
 All of them also take the settings of that peer: :class:`PeerSettings`.
 
-:mod:`.pushing` and :mod:`.publishing` have the calls that most programs never load.
+:mod:`peer.fleet.api` and :mod:`peer.origins.api` have the calls that most programs never load.
 """
 
 from __future__ import annotations

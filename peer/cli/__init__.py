@@ -3,8 +3,7 @@
 * :mod:`group`: lists all commands. :mod:`names`: ``ls``, ``peers`` and ``rm``.
   :mod:`search`: ``ls --match``.
 * :mod:`share`. :mod:`transfer`: ``get`` and ``downloads``. :mod:`piping`: ``get -o -``.
-  :mod:`follow`. :mod:`agent`.
-  :mod:`background`: ``agent --detach`` and ``--stop``. :mod:`uninstalling`. :mod:`demo`.
+  :mod:`follow`. :mod:`uninstalling`. :mod:`demo`.
 * :mod:`doctor`: adds the checks of this host's agent to ``doctor``.
 * :mod:`options`, :mod:`checks`: common options and checks of arguments.
 * :mod:`display`, :mod:`bar`: progress. :mod:`status_files`: running downloads.

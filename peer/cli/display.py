@@ -9,8 +9,8 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any
 
+from peer.fleet.agent_socket import events
 from peer.progress import Fetched, Progress
-from peer.support.agent_socket import events
 from tracker_raft.cli.common import emit_json
 from tracker_raft.support.output.escape import shown
 from tracker_raft.support.output.printing import echo

@@ -12,11 +12,11 @@ from typing import Any, Final
 
 import click
 
-from peer.store.disk import DISK
-from peer.store.room import SPARE_INODES
-from peer.support.agent_socket.connection import AgentFailed, AgentSilent, LocalAgent
-from peer.support.agent_socket.health import Sickness, sickness_of
-from peer.support.agent_socket.location import sockets_of
+from peer.fleet.agent_socket.connection import AgentFailed, AgentSilent, LocalAgent
+from peer.fleet.agent_socket.health import Sickness, sickness_of
+from peer.fleet.agent_socket.location import sockets_of
+from peer.fleet.store.disk import DISK
+from peer.fleet.store.room import SPARE_INODES
 from tracker_raft.admin.doctor.diagnosis import Diagnosis, ok, problem, warning
 from tracker_raft.cli import doctor as plain
 from tracker_raft.config import Address

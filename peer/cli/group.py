@@ -10,17 +10,17 @@ from tracker_raft.cli import group as cluster_cli
 from tracker_raft.cli.program import Commands, Program, Task
 
 _ROWS: Final = (
-    (Task.FILES, "peer.cli.push", "push"),
+    (Task.FILES, "peer.fleet.cli.push", "push"),
     (Task.FILES, "peer.cli.share", "share"),
     (Task.FILES, "peer.cli.transfer", "get"),
-    (Task.FILES, "peer.cli.path", "path"),
+    (Task.FILES, "peer.fleet.cli.path", "path"),
     (Task.FILES, "peer.cli.follow", "follow"),
-    (Task.FILES, "peer.cli.origins", "publish"),
+    (Task.FILES, "peer.origins.cli", "publish"),
     (Task.FILES, "peer.cli.transfer", "downloads"),
     (Task.NAMES, "peer.cli.names", "ls peers rm"),
-    (Task.HOSTS, "peer.cli.agent", "agent"),
-    (Task.HOSTS, "peer.cli.hub", "hf-cache"),
-    (Task.HOSTS, "peer.cli.store", "store"),
+    (Task.HOSTS, "peer.fleet.cli.agent", "agent"),
+    (Task.HOSTS, "peer.gateways.cli.hub", "hf-cache"),
+    (Task.HOSTS, "peer.fleet.cli.store", "store"),
     (Task.OTHER, "peer.cli.demo", "demo"),
     (Task.OTHER, "peer.cli.uninstalling.command", "uninstall"),
     (Task.OTHER, "tracker_raft.testing.command", "chaos"),

@@ -12,15 +12,15 @@ from typing import Any
 import click
 
 from peer.cli.checks import check_name_or_id, checked
-from peer.cli.origins import bound_names, origin_json, origin_row, unbound
 from peer.cli.search import matching, nothing_found, pattern_option
+from peer.origins.cli import bound_names, origin_json, origin_row, unbound
 from tracker_raft.cli.common import check_no_path, emit_json, json_option, prefix_argument
-from tracker_raft.cli.history import release_json
 from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.client import Placement, Release, Rollout, TrackerClient
-from tracker_raft.client.history import Histories, latest_releases
-from tracker_raft.client.shortfalls import CONTENTS_MAX, Shortfall, shortfalls, unserved
 from tracker_raft.errors import BadRequest, LocalError, NotFound, P2PError
+from tracker_raft.fleet.cli.history import release_json
+from tracker_raft.fleet.client.history import Histories, latest_releases
+from tracker_raft.fleet.client.shortfalls import CONTENTS_MAX, Shortfall, shortfalls, unserved
 from tracker_raft.protocol.commands import (
     FileRecord,
     Level,

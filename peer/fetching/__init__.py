@@ -23,24 +23,16 @@ The steps of a fetch
 Modules, in reading order
 -------------------------
 * :mod:`fetcher` runs the steps.
-* :mod:`resolver` is step 1. :mod:`host` tells it what this host has stored and bound,
-  :mod:`hedged` asks the trackers when time is short, and :mod:`short_ids` completes a short id.
-  :mod:`lapsed_links` decides whether the link of an ended agent still gives the answer.
-* :mod:`bound_names` is step 1 for a name that has only an origin.
+* :mod:`resolver` is step 1. :mod:`hedged` asks the trackers when time is short.
 * :mod:`folders` decides whether a single file goes into a folder at the destination.
 * :mod:`sources` is step 2, and builds the download.
-* :mod:`through_agent` replaces steps 3 and 4 by a copy from the store, which the agent fills.
-  :mod:`early_copy` lets the copy of many files keep pace with the agent.
 * :mod:`seeds` serves the files after step 5, until the caller closes the result.
 * :mod:`followed` finds out which files at the destination a follower may replace.
 * :mod:`moving_on` repeats steps 2 to 5 with a newer version, if nobody serves the first any more.
-* :mod:`bad_releases` warns after step 5 if the version has halted or was undone, and
-  :mod:`left_partials` clears up after the fetches of other versions.
+* :mod:`left_partials` clears up after the fetches of other versions.
 * :mod:`cancelling` turns the ``cancel=`` argument into the token that all steps use, and
   :mod:`work` ends the calls of a peer that closes.
-* :mod:`opening` replaces steps 2 to 5 for a program that reads one file in place. The file comes
-  from the store (:mod:`stored_file`), from the agent while it arrives (:mod:`agent_file`), or from
-  :mod:`peer.reading`.
+* :mod:`opening` replaces steps 2 to 5 for a program that reads one file in place.
 * :mod:`streaming` replaces them for a caller that takes one file's bytes in order, and keeps none.
   From peers, they pass through a :mod:`window`.
 * :mod:`reader_backend` gives :mod:`peer.reading` the steps that it needs.

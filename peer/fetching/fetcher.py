@@ -20,14 +20,12 @@ from typing import TYPE_CHECKING, Final, TypeVar
 
 from peer.content.manifest import Kind, Manifest, piece_bytes_for
 from peer.fetching import folders
-from peer.fetching.bound_names import resolve_bound
 from peer.fetching.cancelling import reading_until
 from peer.fetching.followed import ASK_S, among_others, recognise_earlier
 from peer.fetching.moving_on import moving_on
 from peer.fetching.resolver import Resolved, Resolver
 from peer.fetching.seeds import Seeds
 from peer.fetching.sources import NO_LINK, Sources
-from peer.fetching.through_agent import AgentFetch, NothingArrives
 from peer.fetching.work import Work
 from peer.files.destination import INTO, Occupied, asked_name, explained, part_path, place_for
 from peer.files.keeping import recover
@@ -37,10 +35,12 @@ from peer.files.missing import NoSuchVersion
 from peer.files.partial import BeingFetched, PartialChanged
 from peer.files.scan import Scanned
 from peer.files.written import WrittenVersions
+from peer.fleet.agent_socket.connection import AgentFailed
+from peer.fleet.fetching.through_agent import AgentFetch, NothingArrives
+from peer.fleet.store.local.linked import already_linked, looks_linked
+from peer.fleet.store.local.versions import VersionPaths
+from peer.origins.bound_names import resolve_bound
 from peer.progress import Fetched, with_seeding
-from peer.store.local.linked import already_linked, looks_linked
-from peer.store.local.versions import VersionPaths
-from peer.support.agent_socket.connection import AgentFailed
 from peer.support.scratch import scratch_directory
 from peer.transfer.download.downloader import Cancelled, Download, DownloadOptions, NoSource
 from peer.transfer.download.interfaces import PieceSource
@@ -53,8 +53,8 @@ from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system.cancel import interrupting
 
 if TYPE_CHECKING:
-    from peer.transfer.origin.fetching import Read
-    from peer.transfer.origin.given import GivenOrigin
+    from peer.origins.fetching import Read
+    from peer.origins.given import GivenOrigin
 
 T = TypeVar("T")
 
@@ -428,7 +428,7 @@ class Fetcher:
         if "@" in name or parse_content_hex(name) is not None:
             return None
         # Imported here: it loads libraries that others do not need.
-        from peer.transfer.origin.fetching import BoundFetch
+        from peer.origins.fetching import BoundFetch
 
         def check_unsigned(draft: bytes) -> None:
             unsigned = FileRecord(name, 1, ContentId(draft), 0, 1, PIECE_BYTES_MIN)

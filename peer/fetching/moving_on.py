@@ -21,8 +21,8 @@ from typing import Final, TypeVar
 
 from peer.fetching.cancelling import reading_until
 from peer.fetching.resolver import Resolver
+from peer.fleet.agent_socket.connection import AgentGaveUp
 from peer.progress import Progress
-from peer.support.agent_socket.connection import AgentGaveUp
 from peer.tasks import Cancel, Scope
 from peer.tasks.foreign import call_aside
 from peer.tasks.scope import Closing

@@ -13,11 +13,11 @@ from pathlib import Path
 from typing import BinaryIO
 
 from peer.content.file_filter import NothingSelected
-from peer.fetching.agent_file import open_through
 from peer.fetching.fetcher import Fetcher
 from peer.fetching.reader_backend import ReaderBackend
-from peer.fetching.stored_file import StoredFileReader
 from peer.files.missing import NoSuchFile
+from peer.fleet.fetching.agent_file import open_through
+from peer.fleet.fetching.stored_file import StoredFileReader
 from peer.reading.file_object import FileObject, SeekableFile, VersionFile, buffered
 from peer.reading.index import Index, listing_of
 from peer.reading.reader import Reader

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from peer.content.manifest import Manifest
 from peer.fetching.fetcher import Fetcher
-from peer.store import ContentStore
+from peer.fleet.store import ContentStore
 from peer.transfer.download.arriving import Demand
 from peer.transfer.download.downloader import Download, DownloadOptions
 from peer.transfer.download.request import FetchRequest, Resolved, ResolvedRequest

@@ -4,13 +4,13 @@ Rules
 -----
 * An id that the store has needs no tracker.
 * A name is looked up at the trackers. The host records each verified answer as a *binding*
-  (:mod:`peer.store.local.bindings`).
+  (:mod:`peer.fleet.store.local.bindings`).
 * If the store has what a name meant last, the trackers get little time. Without an answer that
   binding is used, with a warning.
 * If the trackers refuse a name, the resolver raises their error and removes the binding.
 * A reference that is placed on this host with a limit means what its link gives
-  (:mod:`peer.store.local.link_history`), unless the request is ``fresh`` or the link has lapsed
-  (:mod:`peer.fetching.lapsed_links`).
+  (:mod:`peer.fleet.store.local.link_history`), unless the request is ``fresh`` or the link has
+  lapsed (:mod:`peer.fleet.fetching.lapsed_links`).
 """
 
 from __future__ import annotations
@@ -23,10 +23,10 @@ from dataclasses import replace
 from functools import cached_property
 from typing import Any, Final
 
-from peer.fetching import short_ids
 from peer.fetching.hedged import hedged_lookup
-from peer.fetching.host import Host
-from peer.store.local.bindings import Binding
+from peer.fleet.fetching import short_ids
+from peer.fleet.fetching.host import Host
+from peer.fleet.store.local.bindings import Binding
 from peer.tasks import Scope
 from peer.trackers import Trackers
 from peer.transfer.download.request import FetchRequest

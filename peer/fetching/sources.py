@@ -7,13 +7,15 @@ import os
 from dataclasses import replace
 from functools import partial
 
-from peer.fetching.host import Host
-from peer.fetching.through_agent import AgentFetch
 from peer.files.shared_files import SharedFiles
+from peer.fleet.agent_socket.connection import LocalAgent, OptionalAgent
+from peer.fleet.agent_socket.health import Sickness
+from peer.fleet.agent_socket.location import find_socket
+from peer.fleet.fetching.host import Host
+from peer.fleet.fetching.through_agent import AgentFetch
 from peer.limits import PeerLimits
-from peer.support.agent_socket.connection import LocalAgent, OptionalAgent
-from peer.support.agent_socket.health import Sickness
-from peer.support.agent_socket.location import find_socket
+from peer.origins.known import KnownOrigins
+from peer.origins.last_resort import LastResort
 from peer.support.counters import FetchCounters
 from peer.trackers import Trackers
 from peer.transfer.announce.place import local_address
@@ -28,8 +30,6 @@ from peer.transfer.download.partial_service import PartialService
 from peer.transfer.download.pool import PeerPool
 from peer.transfer.download.request import FetchRequest, ResolvedRequest
 from peer.transfer.download.time_limits import carried_over, for_agent
-from peer.transfer.origin.known import KnownOrigins
-from peer.transfer.origin.last_resort import LastResort
 from peer.transfer.protocol.tls import PeerTls
 from tracker_raft.errors import BadRequest, Unavailable
 from tracker_raft.protocol.commands import PeerRecord

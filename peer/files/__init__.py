@@ -10,7 +10,7 @@ Terms
 * The *destination* is the path at which a fetched content is to appear.
 * The *partial* is the hidden file or directory beside it that holds the pieces until then.
 * :class:`.store.PieceFiles` takes the pieces of one fetch. It is not the store of a host, which
-  keeps whole contents and is in :mod:`peer.store`.
+  keeps whole contents and is in :mod:`peer.fleet.store`.
 
 Modules, in reading order
 -------------------------

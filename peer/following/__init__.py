@@ -1,25 +1,18 @@
 """Keeps a program at the newest version of a name, for as long as the program runs.
 
 A *follower* works in a thread of its own, so that no time-out or interrupt of the program's wait
-ends it. Without a ``load`` function, it replaces its destination when the program asks for the next
-version. With one, it gives each version a path of its own, and keeps the last one that loaded.
+ends it. It replaces its destination when the program asks for the next version. A follower with a
+``load`` function is a server of the fleet (:mod:`peer.fleet.following`).
 
 Modules, in reading order
 -------------------------
 * :mod:`follower` is the iterator that programs get, :mod:`start` builds it, and :mod:`options`
-  holds their arguments. :mod:`family` lets it go on in forked children.
-* :mod:`forkers` recognises a server's workers. :mod:`under_gunicorn`, :mod:`under_uwsgi` and
-  :mod:`under_pools` know how those start and end theirs. :mod:`exits` notices how any process ends.
-* :mod:`plan` decides what a program loads, and is pure. :mod:`loading` carries that out, and
-  :mod:`load_call` calls its ``load``.
-* The plan has three sources of versions: :mod:`orders` of the host's agent, :mod:`proofs` of a
-  rollout in which the follower takes no turns, and the trackers.
+  holds their arguments.
 * :mod:`fetch_plan` decides which version of the trackers is fetched, and is pure. :mod:`versions`
   carries that out with :mod:`looks`, and :mod:`lasting` starts it again after an outage.
 * :mod:`catching_up` decides when a fetch is given up, and :mod:`superseded` asks for the facts.
-* :mod:`shelf` keeps the files for a program that loads, and :mod:`loaded_copy` copies them to its
-  destination. :mod:`replaced` is the destination that each version replaces.
-* :mod:`kept` records the version with which a restart begins, for each of the :mod:`programs`.
+* :mod:`replaced` is the destination that each version replaces.
+* :mod:`kept` records the version with which a restart begins.
 * :mod:`blocking` has :func:`follow`, which the command runs in its own thread.
 """
 

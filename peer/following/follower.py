@@ -12,8 +12,8 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final, Self
 
 from peer.fetching.cancelling import cancellable
-from peer.following import exits, under_gunicorn, under_pools, under_uwsgi
-from peer.following.family import RUNNING, Family, close_all
+from peer.fleet.following import exits, under_gunicorn, under_pools, under_uwsgi
+from peer.fleet.following.family import RUNNING, Family, close_all
 from peer.progress import Fetched
 from peer.support.collector import close_outside_collector
 from peer.tasks import Cancel

@@ -11,8 +11,8 @@ from typing import Final, NamedTuple
 
 import msgpack
 
+from peer.fleet.following.programs import file_names
 from peer.following.options import LOG
-from peer.following.programs import file_names
 from peer.progress import Fetched
 from tracker_raft.errors import P2PError
 from tracker_raft.protocol.commands import FileRecord

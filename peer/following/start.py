@@ -12,11 +12,11 @@ from typing import Any, Final
 
 from peer.fetching.cancelling import cancellable
 from peer.fetching.fetcher import Fetcher
-from peer.following.family import FOR_WORKERS
+from peer.fleet.following.family import FOR_WORKERS
+from peer.fleet.following.programs import Program, program_of
 from peer.following.follower import Following, Handover, following
 from peer.following.lasting import Lasting
 from peer.following.options import LOG, FollowingPeer, FollowOptions
-from peer.following.programs import Program, program_of
 from peer.following.replaced import ReplacedInPlace
 from peer.progress import Fetched
 from peer.tasks import Cancel
@@ -94,7 +94,7 @@ def _follow(
                 if loads is None:
                     _on_demand(peer, options, handover, stop, cancel)
                 else:
-                    from peer.following.loading import Loader  # most followers load nothing
+                    from peer.fleet.following.loading import Loader  # most followers load nothing
 
                     Loader(peer, options, loads[0], work.callback(loads[1]), handover, stop).run()
         except Exception as error:

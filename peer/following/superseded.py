@@ -16,16 +16,16 @@ from peer.transfer.download.downloader import Cancelled
 from tracker_raft.client import TrackerClient
 from tracker_raft.client.calls.watch import changes_from
 from tracker_raft.client.features import if_supported
-from tracker_raft.client.history import latest_releases
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.errors import (
     Compacted,
     NotFound,
     P2PError,
 )
+from tracker_raft.fleet.client.history import latest_releases
+from tracker_raft.fleet.protocol.releases import ReleaseState
 from tracker_raft.protocol.changes import Change, Place
 from tracker_raft.protocol.commands import FileRecord
-from tracker_raft.protocol.releases import ReleaseState
 from tracker_raft.support.system import real_time as time
 
 LOOK_S: Final = 1.0

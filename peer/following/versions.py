@@ -167,6 +167,6 @@ class Versions:
 
 def _is_of_origin(error: P2PError) -> bool:
     """Whether the origin has failed, and not this machine."""
-    from peer.transfer.origin.files import OriginError  # only followers of an origin load it
+    from peer.origins.files import OriginError  # only followers of an origin load it
 
     return isinstance(error, OriginError)

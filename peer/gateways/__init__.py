@@ -9,6 +9,7 @@
 * :mod:`s3`: a read-only S3 bucket.
 * :mod:`holds` keeps a reader on one version, for S3 and fsspec.
 * :mod:`fsspec`: ``p2p://`` for fsspec.
+* :mod:`cli`: their options and commands.
 
-Gateways stand on :mod:`peer.agent`, which imports none of them.
+Gateways stand on :mod:`peer.fleet.agent`, which imports none of them.
 """

@@ -22,12 +22,15 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, NoReturn, Self
 
-from peer.agent.agent import Agent
-from peer.agent.bound import BoundNames
-from peer.agent.ownership import listening_for_servers
-from peer.agent.shared_layers import warn_of_sharing
-from peer.agent.shell_commands import check_commands, shell_commands
 from peer.fetching.reader_backend import ReaderBackend
+from peer.fleet.agent.agent import Agent
+from peer.fleet.agent.bound import BoundNames
+from peer.fleet.agent.ownership import listening_for_servers
+from peer.fleet.agent.shared_layers import warn_of_sharing
+from peer.fleet.agent.shell_commands import check_commands, shell_commands
+from peer.fleet.agent_socket.location import WORKERS_SOCKET
+from peer.fleet.store import ContentStore
+from peer.fleet.store.local.directory import Readers, with_servers
 from peer.gateways.http.health_route import HealthRoute
 from peer.gateways.http.interface import Interface
 from peer.gateways.http.worker_routes import with_workers
@@ -37,12 +40,9 @@ from peer.gateways.s3.gateway import S3Gateway
 from peer.gateways.s3.options import S3Options
 from peer.node import Peer, fetcher_of
 from peer.reading.reader import Reader
-from peer.store import ContentStore
-from peer.store.local.directory import Readers, with_servers
-from peer.support.agent_socket.location import WORKERS_SOCKET
 from peer.support.http_thread import HttpThread
 from peer.trackers import Trackers, native
-from tracker_raft.settings.switches import (
+from tracker_raft.fleet.switch_settings import (
     command_and_limit,
     command_of,
     name_commands_of,
@@ -63,11 +63,11 @@ class HostAgent:
     :meth:`close`.
 
     The agent must be the only owner of ``store`` and ``peer``
-    (:func:`~peer.agent.ownership.owned`), and the caller closes ``peer`` after it. Programs of this
-    user send requests to ``listener``, or to the HTTP port of ``peer`` if it has one. Placements
-    select the host by ``labels``, and by those in ``labels_file``, which may change. ``on_event``
-    receives log lines. ``paths`` is the directory of the placed names; None puts it in the store.
-    ``readers`` says who else may read that directory. The subscribers of the Unix group
+    (:func:`~peer.fleet.agent.ownership.owned`), and the caller closes ``peer`` after it. Programs
+    of this user send requests to ``listener``, or to the HTTP port of ``peer`` if it has one.
+    Placements select the host by ``labels``, and by those in ``labels_file``, which may change.
+    ``on_event`` receives log lines. ``paths`` is the directory of the placed names; None puts it in
+    the store. ``readers`` says who else may read that directory. The subscribers of the Unix group
     ``server_group`` may take part in rollouts, and must be among those readers.
 
     The label ``zone`` and the zone of ``peer`` default to each other. If both are given, the label
@@ -211,7 +211,7 @@ class HostAgent:
 
     def wait(self) -> NoReturn:
         """Block while the agent runs, and raise the error that ends it
-        (:meth:`peer.agent.agent.Agent.wait`)."""
+        (:meth:`peer.fleet.agent.agent.Agent.wait`)."""
         self.agent.wait()
 
     def _removed(self, content: bytes) -> None:

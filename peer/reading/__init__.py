@@ -9,7 +9,7 @@ Terms
   store, or a download on demand.
 * A *download on demand* requests only the pieces that somebody reads, and stores nothing.
 * An *index* finds the files in the manifest of a content.
-* A *repair* replaces a damaged file of the store (:func:`peer.store.checked_file.repair`).
+* A *repair* replaces a damaged file of the store (:func:`peer.fleet.store.checked_file.repair`).
 
 Modules, in reading order
 -------------------------
@@ -21,6 +21,5 @@ Modules, in reading order
 * :mod:`file` is an open file, which replaces its source when that fails.
 * :mod:`pieces` compares each piece with its hash, in limited memory.
 * :mod:`sources` has the two sources of the store, and :mod:`on_demand` has the third.
-* :mod:`keeping` stores the files that an agent has read on demand.
 * :mod:`file_object` gives an open file a position, which makes it a Python file object.
 """

@@ -6,8 +6,8 @@ import threading
 from functools import partial
 from typing import Final, Protocol, Self
 
+from peer.fleet.store.checked_file import HEALS_MAX, with_repairs
 from peer.reading.pieces import PieceReader, Pieces
-from peer.store.checked_file import HEALS_MAX, with_repairs
 from peer.tasks import Cancel
 from peer.transfer.download.arriving import ReadAhead
 from tracker_raft.errors import LocalError, P2PError

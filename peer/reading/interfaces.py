@@ -1,8 +1,8 @@
 """Defines what the reader needs of the layers above it.
 
-The reader resolves names and starts downloads, but :mod:`peer.fetching` and :mod:`peer.agent`,
-which do that work, use the reader themselves. So they pass in objects with these interfaces, and
-imports run in one direction.
+The reader resolves names and starts downloads, but :mod:`peer.fetching` and
+:mod:`peer.fleet.agent`, which do that work, use the reader themselves. So they pass in objects with
+these interfaces, and imports run in one direction.
 """
 
 from __future__ import annotations
@@ -12,8 +12,8 @@ from concurrent.futures import Future
 from typing import Any, Protocol
 
 from peer.content.manifest import Manifest
+from peer.fleet.store import ContentStore
 from peer.progress import Fetched
-from peer.store import ContentStore
 from peer.transfer.download.arriving import Demand
 from peer.transfer.download.downloader import Download
 from peer.transfer.download.request import FetchRequest, Resolved, ResolvedRequest
@@ -65,8 +65,8 @@ class StoreFetch(Protocol):
 
 
 class StoreFetches(Protocol):
-    """The running fetches of an agent. :class:`peer.agent.fetches.Fetches` implements and documents
-    these methods."""
+    """The running fetches of an agent. :class:`peer.fleet.agent.fetches.Fetches` implements and
+    documents these methods."""
 
     def check_right(self, content: bytes) -> object: ...
     def is_running(self, content: bytes) -> bool: ...

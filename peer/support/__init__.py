@@ -1,6 +1,5 @@
 """General tools for the parts of a peer. You can follow a fetch or a rollout without them.
 
-* :mod:`.agent_socket` finds the agent of this machine, and sends it requests.
 * :mod:`.throttle` limits rates, and :mod:`.counters` counts fetches for the metrics.
 * :mod:`.scratch` makes temporary directories, and removes abandoned ones.
 * :mod:`.http_thread` runs an HTTP port as a task.
@@ -8,8 +7,6 @@
 * :mod:`.boundary` keeps an unexpected exception within one connection or one step.
 * :mod:`.collector` closes what the garbage collector finds.
 * :mod:`.lifetime` closes a dropped peer, and builds an inherited one again in a forked child.
-* :mod:`.loads` says which versions the followers of this process are loading.
 * :mod:`.own_changes` says which look-ups this process has outdated.
-* :mod:`.lagging` chooses the version that a slow agent or follower finishes.
 * :mod:`.former_limits` keeps the deprecated fields of :class:`~peer.limits.PeerLimits` working.
 """

@@ -1,4 +1,4 @@
-"""Moves the pieces of a content between peers, and from origins.
+"""Moves the pieces of a content between peers.
 
 A *content* is a file or a directory, cut into *pieces*. Its *manifest* lists the hash of each
 piece. A *run* is a row of consecutive pieces, which one request asks for. A *download* obtains one
@@ -18,7 +18,6 @@ Read the parts in this order:
 * :mod:`.announce` makes this peer and its contents known to the trackers.
 * :mod:`.watching` publishes a shared path again after edits.
 * :mod:`.delta` sends only what differs from an older version.
-* :mod:`.origin` reads files at a URL, together with other peers. It builds on :mod:`.download`.
 * :mod:`.monitoring` reports the metrics and the health of a long-running peer over HTTP.
 
 :mod:`peer.fetching`, one layer above, takes a request from its name to its destination.

@@ -12,8 +12,8 @@ import pytest
 
 import peer
 from tracker_raft import BadRequest, TrackerClient
+from tracker_raft.fleet.testing.agents import STORE_BYTES
 from tracker_raft.testing import AGENT_NEMESES, fill_store, kill_agent, rot_store, wipe_store
-from tracker_raft.testing.agents import STORE_BYTES
 
 pytestmark = [pytest.mark.full, pytest.mark.cold]
 

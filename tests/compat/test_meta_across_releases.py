@@ -20,7 +20,7 @@ echo "$P2P_SWITCH_VERSION|$P2P_SWITCH_META_STEP|$P2P_SWITCH_META_NOTE" >>"$HOME/
 OFFLINE = f"""
 import json, pathlib, sys
 import peer
-from peer.store.local.bindings import Bindings
+from peer.fleet.store.local.bindings import Bindings
 text = peer.path("{TAGGED}", offline=True).read_text()
 stored = Bindings(pathlib.Path(sys.argv[1])).all()
 record = next(one.record for one in stored if one.reference == "{TAGGED}")

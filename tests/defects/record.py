@@ -5,8 +5,8 @@ from __future__ import annotations
 import math
 from selectors import DefaultSelector
 
-from peer.agent import trial
-from peer.pushing import bare_name, suspects
+from peer.fleet.agent import trial
+from peer.fleet.pushing import bare_name, suspects
 from tests.defects import corrections as without
 from tests.defects.corrections import both, instead, never
 from tests.defects.defect import ByFleet, BySimulation, ByTest, Covered, Defect

@@ -13,9 +13,9 @@ from machine_client import MachineClient
 from peer_world import QUICK
 
 from peer import Peer
-from peer.agent.ownership import listening, owned
+from peer.fleet.agent.ownership import listening, owned
+from peer.fleet.store import ContentStore
 from peer.gateways.host import HostAgent
-from peer.store import ContentStore
 from tracker_raft.protocol.commands import ReportAgent
 
 LABELS = {"gpu": "h200"}

@@ -7,12 +7,12 @@ from contextlib import closing
 import pytest
 from storage_server import StorageServer
 
-from peer.transfer.origin.files import (
+from peer.origins.files import (
     describe_all,
     read_all,
 )
-from peer.transfer.origin.opening import open_origin
-from peer.transfer.origin.urls import encoded_url
+from peer.origins.opening import open_origin
+from peer.origins.urls import encoded_url
 from tracker_raft.protocol.commands import check_new_url
 
 TOPS = {

@@ -6,11 +6,11 @@ from machine_client import MachineClient
 from store_driver import fill, store_for
 from virtual_runner import VirtualRunner
 
-from peer.agent.core import AgentCore
-from peer.agent.paths import PlacedPaths
 from peer.content.manifest import content_id
+from peer.fleet.agent.core import AgentCore
+from peer.fleet.agent.paths import PlacedPaths
+from peer.fleet.store import ContentStore
 from peer.progress import Fetched
-from peer.store import ContentStore
 from peer.tasks import Scope
 from peer.transfer.announce.lease import PeerLease
 from peer.transfer.download.downloader import NoSource

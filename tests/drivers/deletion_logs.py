@@ -12,9 +12,9 @@ from machine_driver import Driver, content, join, publish
 
 from tracker_raft.config import MachineLimits
 from tracker_raft.errors import NotFound
+from tracker_raft.fleet.protocol.copies import ready_mark
 from tracker_raft.machine import TrackerMachine
 from tracker_raft.protocol import commands as ops
-from tracker_raft.protocol.copies import ready_mark
 from tracker_raft.protocol.entries import pack_entry, pack_operation
 
 NAME, STABLE, PEERS = "m", "m@stable", "abc"

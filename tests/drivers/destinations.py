@@ -10,7 +10,7 @@ import pytest
 from store_driver import PIECE, fill, store_for
 
 from peer.files.scan import scan
-from peer.store.copying import copy_out
+from peer.fleet.store.copying import copy_out
 
 ANN, BOB, TEAM = 54321, 54322, 54320
 needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="only root can act as other users")

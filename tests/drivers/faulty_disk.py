@@ -19,7 +19,7 @@ from typing import NamedTuple
 
 from durable_tree import DurableTree
 
-from peer.store.disk import BESIDE, Disk
+from peer.fleet.store.disk import BESIDE, Disk
 
 TAKE_SPACE = frozenset({"create", "overwrite", "append", "copy", "link", "symlink", "mkdir"})
 CHANGE = frozenset(

@@ -215,7 +215,7 @@ def import_checkout():
         commands[name]
     for name in (
         "tracker_raft.node.tracker",
-        "peer.agent.agent",
+        "peer.fleet.agent.agent",
         "peer.node",
         "rich.table",
         "urllib3",

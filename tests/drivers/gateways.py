@@ -19,11 +19,11 @@ from waiting import LIMIT_S
 
 import peer
 from bench.harness.hub import FakeHub
-from peer.agent.ownership import listening, owned
+from peer.fleet.agent.ownership import listening, owned
+from peer.fleet.store import ContentStore
 from peer.gateways.host import HostAgent
 from peer.gateways.hub.options import MirrorOptions
 from peer.gateways.s3.options import S3Options
-from peer.store import ContentStore
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest, NotFound, P2PError
 

@@ -3,7 +3,7 @@
 import sys
 
 from bench.played import stage
-from peer.agent import heartbeat
+from peer.fleet.agent import heartbeat
 
 if __name__ == "__main__":
     heartbeat.REPORTS_PER_LEASE = heartbeat.LEASE_S

@@ -10,7 +10,7 @@ from registries import Registry
 
 from peer.gateways.oci import catalog
 from peer.gateways.oci.options import OciOptions
-from peer.transfer.origin import files, lingering, work
+from peer.origins import files, lingering, work
 from tracker_raft.config import Address, MachineLimits
 
 

@@ -8,14 +8,14 @@ from http.server import BaseHTTPRequestHandler
 import pytest
 from served import served
 
-from tracker_raft.admin.kubernetes import decisions
-from tracker_raft.admin.kubernetes.admission import admit_node
-from tracker_raft.admin.kubernetes.api import KubernetesApi
-from tracker_raft.admin.kubernetes.decisions import (
+from tracker_raft.fleet.kubernetes import decisions
+from tracker_raft.fleet.kubernetes.admission import admit_node
+from tracker_raft.fleet.kubernetes.api import KubernetesApi
+from tracker_raft.fleet.kubernetes.decisions import (
     NODES_SECRET,
     TRACKERS_SECRET,
 )
-from tracker_raft.admin.kubernetes.keeper import Keeper, KeptIdentity
+from tracker_raft.fleet.kubernetes.keeper import Keeper, KeptIdentity
 from tracker_raft.identity import credentials
 from tracker_raft.identity.credentials import Credentials
 from tracker_raft.identity.principal import AccessRole
@@ -74,7 +74,7 @@ def server():
 
 @pytest.fixture
 def api(server, tmp_path, monkeypatch):
-    monkeypatch.setattr("tracker_raft.admin.kubernetes.api.REQUEST_S", 60.0)
+    monkeypatch.setattr("tracker_raft.fleet.kubernetes.api.REQUEST_S", 60.0)
     (tmp_path / "token").write_text("token")
     (tmp_path / "namespace").write_text("a")
     return KubernetesApi(f"http://127.0.0.1:{server.server_port}", tmp_path)

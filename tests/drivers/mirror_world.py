@@ -11,13 +11,13 @@ from peer_world import QUICK
 
 from bench.harness.hub import FakeHub
 from peer import Peer
-from peer.agent.ownership import listening, owned
+from peer.fleet.agent.ownership import listening, owned
+from peer.fleet.store import ContentStore
+from peer.fleet.store.disk import DISK
 from peer.gateways.host import HostAgent
 from peer.gateways.hub import upstream
 from peer.gateways.hub.options import MirrorOptions
-from peer.store import ContentStore
-from peer.store.disk import DISK
-from peer.transfer.origin import files, lingering, work
+from peer.origins import files, lingering, work
 from tracker_raft.config import Address, MachineLimits
 
 

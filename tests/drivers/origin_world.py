@@ -16,7 +16,7 @@ from peer_world import QUICK
 from waiting import LIMIT_S
 
 from peer import Fetched, Peer
-from peer.transfer.origin import draft, files, work
+from peer.origins import draft, files, work
 from tracker_raft.config import MIB, MachineLimits
 
 NAME = "models/a"

@@ -24,7 +24,7 @@ def main(tool, when, mode, *steps):
     from pathlib import Path
 
     import peer.api
-    import peer.pushing
+    import peer.fleet.pushing
     from tracker_raft import NoTracker, TrackerClient
     from tracker_raft.testing import ChaosCluster, placeholder
 

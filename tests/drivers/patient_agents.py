@@ -7,7 +7,7 @@ import pytest
 
 from tracker_raft.cluster.command_process import CommandProcess
 from tracker_raft.cluster.process import child_environment
-from tracker_raft.testing import agents
+from tracker_raft.fleet.testing import agents
 
 
 @pytest.fixture(autouse=True)

@@ -22,12 +22,12 @@ from peer.node import fetcher_of
 
 LIMITS = {
     "peer.reading.file": {"GRACE_S": LIMIT_S},
-    "peer.agent.paths": {"ASK_S": LIMIT_S},
+    "peer.fleet.agent.paths": {"ASK_S": LIMIT_S},
     "peer.transfer.download.time_limits": dict.fromkeys(
         ("AGENT_MAX_S", "STEP_MIN_S", "TRACKERS_MIN_S"), LIMIT_S
     ),
-    "peer.support.agent_socket.location": {"ANSWER_S": LIMIT_S},
-    "peer.transfer.delta.host_store": {"WAIT_S": LIMIT_S},
+    "peer.fleet.agent_socket.location": {"ANSWER_S": LIMIT_S},
+    "peer.fleet.delta.host_store": {"WAIT_S": LIMIT_S},
     "peer.transfer.delta.receiving": {"PROBE_WAIT_S": LIMIT_S},
     "peer.transfer.download.neighbours": {"ANSWER_S": LIMIT_S},
     # Less than the others: a look-up with no more time than this counts as hurried.
@@ -36,14 +36,14 @@ LIMITS = {
     "peer.gateways.pull_through.fetch": {"TRACKERS_S": LIMIT_S, "SILENT_S": LIMIT_S},
     "peer.gateways.hub.names": {"TRACKERS_S": LIMIT_S},
     "peer.gateways.pull_through.questions": {"PATIENCE_S": LIMIT_S, "FIRST_S": LIMIT_S},
-    "peer.transfer.origin.work": dict.fromkeys(
+    "peer.origins.work": dict.fromkeys(
         ("ALONE_S", "LOST_S", "LOST_ALONE_S", "RESET_S", "JOIN_S"), LIMIT_S
     ),
-    "peer.transfer.origin.offers": {"PATIENCE_S": LIMIT_S},
-    "peer.support.agent_socket.health": {"PATIENCE_S": LIMIT_S},
+    "peer.origins.offers": {"PATIENCE_S": LIMIT_S},
+    "peer.fleet.agent_socket.health": {"PATIENCE_S": LIMIT_S},
     "peer.gateways.http.health_route": {"WRITE_S": LIMIT_S},
-    "peer.pushing.served": {"ANSWER_S": LIMIT_S},
-    "peer.pushing.run": {"STARTING_S": LIMIT_S},
+    "peer.fleet.pushing.served": {"ANSWER_S": LIMIT_S},
+    "peer.fleet.pushing.run": {"STARTING_S": LIMIT_S},
 }
 
 

@@ -11,9 +11,10 @@ from machine_driver import Driver, publish
 
 from peer.cli import group, names
 from tracker_raft import TrackerClient, TurnStep, errors
-from tracker_raft.cli import placements, rollout, tags
+from tracker_raft.cli import tags
+from tracker_raft.fleet.cli import placements, rollout
+from tracker_raft.fleet.protocol.copies import ready_mark
 from tracker_raft.protocol import commands
-from tracker_raft.protocol.copies import ready_mark
 from tracker_raft.server.read_extras import EXTENDED, with_extras
 
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from machine_driver import Driver, content, join, publish
 
+from tracker_raft.fleet.protocol.copies import ready_mark
 from tracker_raft.machine import TrackerMachine
 from tracker_raft.protocol import commands as ops
-from tracker_raft.protocol.copies import ready_mark
 
 BARE = "team/m"
 NAME = "team/m@stable"

@@ -4,7 +4,7 @@ import pytest
 from core_host import Host
 from faulty_disk import PowerCut
 
-from tracker_raft.protocol.turns import ReportTurn, SwitchState
+from tracker_raft.fleet.protocol.turns import ReportTurn, SwitchState
 from tracker_raft.versions import NEWEST
 
 

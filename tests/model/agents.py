@@ -12,16 +12,16 @@ from dataclasses import replace
 from types import SimpleNamespace
 from typing import Any, Final, NamedTuple
 
-from peer.agent.switch_steps import SwitchSteps
-from peer.agent.switching import Name, Step, is_superseded, needs_turn, steps_for
-from peer.store.local.journal import Entry
-from peer.support.lagging import Course, Seen, next_course
+from peer.fleet.agent.switch_steps import SwitchSteps
+from peer.fleet.agent.switching import Name, Step, is_superseded, needs_turn, steps_for
+from peer.fleet.lagging import Course, Seen, next_course
+from peer.fleet.store.local.journal import Entry
 from peer.tasks import Cancel
 from peer.tasks.scope import Closing
 from tests.model.trackers import NAME, Write, write_of
-from tracker_raft.client.calls.turns import TurnCalls
 from tracker_raft.client.results import Assignment
 from tracker_raft.errors import OutcomeUnknown
+from tracker_raft.fleet.client.calls.turns import TurnCalls
 from tracker_raft.protocol.records import FileRecord
 
 LOST: Final = "lost"

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tracker_raft.machine.placement.rollouts.rows import (
+from tracker_raft.fleet.machine.rollouts.rows import (
     FAILED,
     IDLE,
     PARKED,

@@ -12,8 +12,8 @@ from collections.abc import Iterator
 from tests.model.invariants import broken_invariants
 from tests.model.trackers import Trackers, content
 from tests.model.world import Event, Process, Service, World, has_turn, outcome
-from tracker_raft.machine.placement.rollouts.releases import COMPLETE, HALTED, IN_PROGRESS, UNDONE
-from tracker_raft.machine.placement.rollouts.rows import QUEUED, SWITCHING
+from tracker_raft.fleet.machine.rollouts.releases import COMPLETE, HALTED, IN_PROGRESS, UNDONE
+from tracker_raft.fleet.machine.rollouts.rows import QUEUED, SWITCHING
 from tracker_raft.versions import SERVICE_SINCE
 
 Broken = Iterator[tuple[str, str]]

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Iterator
 from typing import Any, NamedTuple
 
-from peer.support.lagging import Course
+from peer.fleet.lagging import Course
 from tests.model import promises
 from tests.model.agents import Agent, Known, Taken
 from tests.model.scenarios import Scenario

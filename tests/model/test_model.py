@@ -7,7 +7,7 @@ import pytest
 from tests.model.scenarios import SCENARIOS
 from tests.model.search import CAN_COMPLETE, Violation, explore
 from tests.model.world import Budget
-from tracker_raft.machine.placement.rollouts import transitions
+from tracker_raft.fleet.machine.rollouts import transitions
 
 pytestmark = pytest.mark.extended
 

@@ -16,11 +16,11 @@ from hashlib import sha256
 from types import SimpleNamespace
 from typing import Any, Final
 
-from tracker_raft.client.calls.placements import PlacementCalls, _assignments
 from tracker_raft.client.results import Assignment, Rollout
-from tracker_raft.machine.placement.copies.conditions import AWAY_MS
-from tracker_raft.machine.placement.rollouts.releases import ReleaseRow
-from tracker_raft.machine.placement.rollouts.rows import FAILED, HostRow
+from tracker_raft.fleet.client.calls.placements import PlacementCalls, _assignments
+from tracker_raft.fleet.machine.copies.conditions import AWAY_MS
+from tracker_raft.fleet.machine.rollouts.releases import ReleaseRow
+from tracker_raft.fleet.machine.rollouts.rows import FAILED, HostRow
 from tracker_raft.machine.tracker_machine import RAISE_VERSION, TrackerMachine
 from tracker_raft.protocol import commands as ops
 from tracker_raft.protocol.entries import pack_entry, pack_operation

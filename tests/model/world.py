@@ -12,16 +12,16 @@ from enum import StrEnum
 from functools import cache
 from typing import Any, Final, NamedTuple
 
-from peer.pushing.ownership import has_failed
-from peer.support.lagging import Course
+from peer.fleet.lagging import Course
+from peer.fleet.pushing.ownership import has_failed
 from tests.model.agents import ENDED, LOST, Agent, Taken
 from tests.model.trackers import BARE, HOUR_MS, NAME, Trackers, write_of
-from tracker_raft.client.rollout_wait import Wait
-from tracker_raft.client.undo import check_meant
 from tracker_raft.errors import Conflict
+from tracker_raft.fleet.client.rollout_wait import Wait
+from tracker_raft.fleet.client.undo import check_meant
+from tracker_raft.fleet.protocol.copies import ready_mark
 from tracker_raft.machine.tracker_machine import RAISE_VERSION
 from tracker_raft.protocol import commands as ops
-from tracker_raft.protocol.copies import ready_mark
 from tracker_raft.protocol.retention import SetOwnRetention
 from tracker_raft.versions import NEWEST
 

@@ -14,9 +14,9 @@ import rollout_logs
 from further_cases import extended
 from rollout_logs import RolloutLog, assignments, reads
 
+from tracker_raft.fleet.machine.copies import many, offers
+from tracker_raft.fleet.machine.rollouts import slices
 from tracker_raft.machine import TrackerMachine
-from tracker_raft.machine.placement.copies import many, offers
-from tracker_raft.machine.placement.rollouts import slices
 from tracker_raft.protocol.entries import pack_entry
 
 

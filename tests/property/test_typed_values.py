@@ -11,7 +11,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from tracker_raft.errors import BadRequest
-from tracker_raft.protocol.agents import check_labels, join_labels
+from tracker_raft.fleet.protocol.agents import check_labels, join_labels
 from tracker_raft.protocol.fields import INTEGER_MAX, check_new_name
 from tracker_raft.settings import FILE_BYTES_MAX, PieceEncryption, Settings
 from tracker_raft.support import values

@@ -6,15 +6,14 @@ from contextlib import ExitStack
 import pytest
 from further_cases import extended
 
-from peer.pushing import NotPushed, NotRolledOut
-from peer.pushing.request import NOTHING
+from peer.fleet.pushing import NotPushed, NotRolledOut
+from peer.fleet.pushing.request import NOTHING
 from tests.sim.losses.data_sets import DataSetJobs, DataSetWorld
 from tests.sim.losses.seeded import search
 from tests.sim.losses.serial import NotSerial, Work
 from tests.sim.losses.world import BROKEN
 from tracker_raft.errors import Conflict, OutcomeUnknown
-from tracker_raft.machine import pushes
-from tracker_raft.machine.names import jobs
+from tracker_raft.fleet.machine import jobs, pushes
 from tracker_raft.protocol import commands
 from tracker_raft.versions import NEWEST
 

@@ -14,7 +14,7 @@ from tests.sim.fleet.seeded_run import play_seeds
 from tests.sim.fleet.servers import CRASHES
 from tests.sim.fleet.sweep import FAULTS
 from tests.sim.seeds import seed_ranges
-from tracker_raft.machine.placement.rollouts.rollout import Rollout
+from tracker_raft.fleet.machine.rollouts.rollout import Rollout
 
 EVERY = {"unanswered": 7, "late": 11, "kill": 47, "cut-any": 41, "lasting-ENOSPC": 37}
 """CI fails one in so many calls."""

@@ -6,12 +6,12 @@ from dataclasses import replace
 import pytest
 from further_cases import extended
 
-from peer.pushing import NotPushed, NotRolledOut, PushRequest, ownership, run
-from peer.pushing.request import NOTHING
+from peer.fleet.pushing import NotPushed, NotRolledOut, PushRequest, ownership, run
+from peer.fleet.pushing.request import NOTHING
 from tests.sim.losses.due import Blocked
 from tests.sim.losses.nightly_jobs import UNDOES, NightlyWorld, run_nights
 from tracker_raft.errors import BadRequest, Conflict, Unsupported
-from tracker_raft.machine.placement.rollouts import releases
+from tracker_raft.fleet.machine.rollouts import releases
 from tracker_raft.versions import NEWEST
 
 pytestmark = pytest.mark.full

@@ -3,7 +3,7 @@
 import pytest
 from further_cases import extended
 
-from peer.store.local.versions import VersionPaths
+from peer.fleet.store.local.versions import VersionPaths
 from tests.sim.losses.nights import run_nights
 from tests.sim.losses.oracle import Stuck
 from tests.sim.losses.steps import attempt, killed, listed, model, push, stored

@@ -5,11 +5,11 @@ from contextlib import ExitStack
 
 import pytest
 
-from peer.agent.crash_loops import YOUNG_S
-from peer.agent.worker import AWAY_S
+from peer.fleet.agent.crash_loops import YOUNG_S
+from peer.fleet.agent.worker import AWAY_S
 from tests.sim.losses.workers import REFERENCE, Process, ServerWorld
-from tracker_raft.client.verdict import Status
-from tracker_raft.protocol.placements import AddPlacement
+from tracker_raft.fleet.client.verdict import Status
+from tracker_raft.fleet.protocol.placements import AddPlacement
 
 pytestmark = pytest.mark.full
 

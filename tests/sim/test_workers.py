@@ -6,9 +6,9 @@ from contextlib import ExitStack
 import pytest
 from further_cases import extended
 
-from peer.agent import trial
-from peer.agent.crash_loops import BACK_OFF_S, YOUNG_S
-from peer.agent.worker import AWAY_S
+from peer.fleet.agent import trial
+from peer.fleet.agent.crash_loops import BACK_OFF_S, YOUNG_S
+from peer.fleet.agent.worker import AWAY_S
 from tests.sim.fleet.turns import wait_until
 from tests.sim.losses.churn import run_month
 from tests.sim.losses.seeded import search
@@ -24,9 +24,9 @@ from tests.sim.losses.workers import (
     ServerWorld,
     Untrue,
 )
-from tracker_raft.client.verdict import Status, judge
 from tracker_raft.errors import Conflict
-from tracker_raft.protocol.placements import AddPlacement
+from tracker_raft.fleet.client.verdict import Status, judge
+from tracker_raft.fleet.protocol.placements import AddPlacement
 
 pytestmark = pytest.mark.full
 

@@ -14,7 +14,7 @@ from peer_limits import command
 from waiting import wait_until
 
 from peer import Peer
-from peer.store import ContentStore
+from peer.fleet.store import ContentStore
 from tracker_raft.client import TrackerClient
 from tracker_raft.client.trust.joining import join_cluster
 from tracker_raft.cluster import Cluster

@@ -12,7 +12,7 @@ from chart_driver import COMMAND, by_name, helm, objects
 from chart_driver import pytestmark as pytestmark
 from pods import MANIFESTS, rendered
 
-from tracker_raft.admin.kubernetes import decisions
+from tracker_raft.fleet.kubernetes import decisions
 
 PLACED = {
     "nodeSelector": {"pool": "a"},

@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner, Result
 
-from peer.agent.signers import with_signers
 from peer.cli import group
+from peer.fleet.agent.signers import with_signers
 from tracker_raft import AgentReport, NotFound, TrackerClient
 from tracker_raft.cluster import Cluster
 

@@ -12,9 +12,9 @@ import pytest
 
 import peer
 from bench.harness.waiting import wait_until
+from peer.fleet.loads import loading
+from peer.fleet.store import ContentStore
 from peer.gateways.fsspec import filesystem
-from peer.store import ContentStore
-from peer.support.loads import loading
 from tracker_raft import Conflict, NotTrusted
 from tracker_raft.testing import ChaosCluster
 

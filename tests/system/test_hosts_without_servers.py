@@ -5,7 +5,7 @@ from waiting import bytes_at, wait_until
 
 import peer
 from tracker_raft import TrackerClient
-from tracker_raft.settings.switches import NO_SERVER_STATUS
+from tracker_raft.fleet.switch_settings import NO_SERVER_STATUS
 from tracker_raft.testing import ChaosCluster
 
 TAG = "m@stable"

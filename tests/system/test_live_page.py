@@ -20,9 +20,9 @@ from waiting import wait_until
 from peer import share
 from tracker_raft.client import TrackerClient
 from tracker_raft.cluster import Cluster
-from tracker_raft.protocol.agents import AgentReport, FetchState
-from tracker_raft.protocol.mirror_use import ReportMirror
-from tracker_raft.protocol.turns import TurnStep
+from tracker_raft.fleet.protocol.agents import AgentReport, FetchState
+from tracker_raft.fleet.protocol.turns import TurnStep
+from tracker_raft.origins.protocol.mirror_use import ReportMirror
 
 webdriver = pytest.importorskip("selenium.webdriver")
 CHROMIUM, DRIVER = (shutil.which(name) for name in ("chromium", "chromedriver"))

@@ -22,8 +22,8 @@ SUITE = """
 import json, os, subprocess, sys
 import fsspec, pytest
 import peer
-from peer.store.local.location import find_store
-from peer.support.agent_socket.location import find_socket
+from peer.fleet.store.local.location import find_store
+from peer.fleet.agent_socket.location import find_socket
 from tracker_raft import BadRequest, TrackerClient
 from tracker_raft.settings import Settings
 from tracker_raft.testing import placeholder

@@ -19,15 +19,15 @@ from push_driver import run
 from waiting import LIMIT_S, wait_until
 
 import peer
-from peer.pushing import Push, PushRequest
-from peer.pushing.decisions import is_held
+from peer.fleet.pushing import Push, PushRequest
+from peer.fleet.pushing.decisions import is_held
 from tracker_raft import BadRequest, Conflict, NotFound, TrackerClient
 from tracker_raft.client import RolloutHost
-from tracker_raft.client.calls.copies import VersionCopies
 from tracker_raft.errors import UnknownOperation, Unsupported
-from tracker_raft.protocol.placements import RolloutState
+from tracker_raft.fleet.client.calls.copies import VersionCopies
+from tracker_raft.fleet.protocol.placements import RolloutState
+from tracker_raft.fleet.testing.agents import STORE_BYTES
 from tracker_raft.testing import ChaosCluster, placeholder
-from tracker_raft.testing.agents import STORE_BYTES
 
 pytestmark = pytest.mark.usefixtures("own_machine")
 ONE_AGENT = pytest.mark.parametrize("cluster", [1], indirect=True, ids=["one agent"])
@@ -36,7 +36,7 @@ ONE_AGENT = pytest.mark.parametrize("cluster", [1], indirect=True, ids=["one age
 @pytest.fixture(autouse=True)
 def _patient(monkeypatch):
     be_patient(monkeypatch.setattr)
-    monkeypatch.setattr("peer.pushing.keeping.ASK_S", LIMIT_S)
+    monkeypatch.setattr("peer.fleet.pushing.keeping.ASK_S", LIMIT_S)
 
 
 @pytest.fixture
@@ -330,7 +330,7 @@ def test_a_push_whose_lease_has_ended_stages_again(cluster, client, source, monk
     ],
 )
 def test_too_few_agents_publish_nothing(cluster, client, source, words, why, monkeypatch):
-    monkeypatch.setattr("peer.pushing.run.STARTING_S", 0)
+    monkeypatch.setattr("peer.fleet.pushing.run.STARTING_S", 0)
     failed = run(cluster, "push", source, "--name", "f", *words)
     assert (failed.exit_code, why in failed.stderr) == (1, True), failed.stderr
     assert not client.list("f").files
@@ -344,7 +344,7 @@ def test_too_few_agents_publish_nothing(cluster, client, source, words, why, mon
 
 @pytest.mark.full
 def test_without_an_agent_it_says_what_to_start(source, tmp_path, monkeypatch):
-    monkeypatch.setattr("peer.pushing.run.STARTING_S", 0)
+    monkeypatch.setattr("peer.fleet.pushing.run.STARTING_S", 0)
     with (
         ChaosCluster.up(1) as bare,
         TrackerClient(bare.endpoints) as client,

@@ -11,7 +11,7 @@ from peer_limits import be_patient
 from push_driver import run
 
 import peer
-from peer.store import ContentStore
+from peer.fleet.store import ContentStore
 from tracker_raft.testing import ChaosCluster
 
 

@@ -20,8 +20,8 @@ from waiting import LIMIT_S
 
 import peer
 from peer.cli.group import main
-from peer.pushing import Push, PushRequest
-from peer.pushing.rollouts import moved
+from peer.fleet.pushing import Push, PushRequest
+from peer.fleet.pushing.rollouts import moved
 from tracker_raft import BadRequest, FileRecord, OutcomeUnknown, RolloutFailed, TrackerClient
 from tracker_raft.protocol.commands import CommitStage
 from tracker_raft.testing import ChaosCluster
@@ -241,7 +241,7 @@ def test_lost_replies_leave_one_release_and_one_undo(cluster, tmp_path, monkeypa
         states = [one.state for one in client.releases(name)[name]]
     assert states == ["complete", "undone", "complete"]
 
-    monkeypatch.setattr("peer.fetching.bad_releases.ASK_S", 300)
+    monkeypatch.setattr("peer.fleet.fetching.bad_releases.ASK_S", 300)
     peer.fetch("m@v2", tmp_path / "copy", **own)
     assert f"this is m@v2, whose release as {name} was undone" in caplog.text
 

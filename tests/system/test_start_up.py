@@ -11,12 +11,12 @@ LIBRARIES = "asyncio cryptography fsspec h11 numpy psutil pysyncobj rich tomllib
 TRACKER = " ".join(
     f"tracker_raft.{one}" for one in ("backup", "machine", "node", "raft", "server", "testing")
 )
-SERVICES = "peer.agent.reconciler peer.gateways peer.transfer.monitoring peer.pushing"
+SERVICES = "peer.fleet.agent.reconciler peer.gateways peer.transfer.monitoring peer.fleet.pushing"
 UNWANTED = {
     "get": f"{LIBRARIES} {TRACKER} {SERVICES}",
     "path": f"{LIBRARIES} {TRACKER} {SERVICES}",
-    "rollout": f"{LIBRARIES} {TRACKER} peer.content peer.node peer.store peer.transfer",
-    "node": "rich peer.content peer.node peer.store peer.transfer tracker_raft.testing",
+    "rollout": f"{LIBRARIES} {TRACKER} peer.content peer.node peer.fleet.store peer.transfer",
+    "node": "rich peer.content peer.node peer.fleet.store peer.transfer tracker_raft.testing",
 }
 LOAD = """
 import dataclasses, sys

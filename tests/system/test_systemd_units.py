@@ -14,8 +14,8 @@ from pathlib import Path
 import pytest
 import yaml
 
-from peer.agent.ownership import listening
-from peer.support.agent_socket import location
+from peer.fleet.agent.ownership import listening
+from peer.fleet.agent_socket import location
 from tracker_raft.cli import node
 from tracker_raft.cli.common import APP, EXIT_REMOVED
 from tracker_raft.config import Address

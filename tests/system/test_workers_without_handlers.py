@@ -18,7 +18,7 @@ import peer
 pytestmark = [pytest.mark.full, pytest.mark.tracker_cluster(nodes=1, fresh=True)]
 APP = """
 import os, pathlib, threading, peer
-from peer.following.orders import Orders
+from peer.fleet.following.orders import Orders
 def close(self, close=Orders.close):
     close(self)
     pathlib.Path(f"left-{os.getpid()}").write_text(f"crashed: {self._family.has_crashed}")

@@ -11,8 +11,8 @@ from waiting import wait_until
 import peer
 from tracker_raft import TrackerClient
 from tracker_raft.cluster.command_process import CommandProcess
+from tracker_raft.fleet.testing.agents import START_S
 from tracker_raft.testing import ChaosCluster
-from tracker_raft.testing.agents import START_S
 
 
 @pytest.mark.full

@@ -3,6 +3,4 @@
 * :mod:`.monitoring` serves a tracker's health, metrics and live page over HTTP.
 * :mod:`.doctor` checks a machine and a cluster, and says what to do about each problem.
 * :mod:`.backup` saves the replicated state, and founds a new cluster from it.
-* :mod:`.shared_layers` keeps the agents' private layers from other readers.
-* :mod:`.kubernetes` lets the pods of the Helm chart join without a manual step.
 """

@@ -5,12 +5,10 @@ a few; :mod:`group` lists them all.
 :mod:`short_help` decides which commands and options ``--help`` shows.
 :mod:`selection` finds the trackers that a command means, :mod:`target` a cluster of ``up``.
 :mod:`trackers_here` names the trackers of this machine, for a command that finds no cluster.
-:mod:`colon_warning` warns of ``NAME:TAG``; :mod:`agents_wait` waits for ``agents --wait``.
+:mod:`colon_warning` warns of ``NAME:TAG``.
 :mod:`hint_options` repeats the options that selected the cluster in suggested commands.
-:mod:`history` prints the releases of a reference, for ``rollout --history``.
 :mod:`trust_option` has the option ``--trust`` of ``node`` and ``up``.
 :mod:`host_keys` finds the key of a host, for ``revoke``.
-:mod:`kubernetes` has the commands of the chart's containers.
 :mod:`completion` installs Tab completion, and :mod:`tab` answers the shell.
 :mod:`value_types` has the types of options for sizes, rates and times.
 """

@@ -31,8 +31,8 @@ from tracker_raft.errors import (
     P2PError,
     Removed,
 )
+from tracker_raft.origins.protocol.placed_repos import placed_prefix
 from tracker_raft.protocol.commands import NAME_BYTES_MAX, check_text
-from tracker_raft.protocol.placed_repos import placed_prefix
 from tracker_raft.protocol.plain_words import reworded
 from tracker_raft.protocol.revocation import is_revocation
 from tracker_raft.support.output.escape import shown

@@ -13,9 +13,7 @@ from tracker_raft.admin.doctor.cluster_checks import check_clocks, check_cluster
 from tracker_raft.admin.doctor.diagnosis import Diagnosis, ok, problem, warning
 from tracker_raft.admin.doctor.host import host_facts
 from tracker_raft.admin.doctor.host_checks import check_host
-from tracker_raft.admin.doctor.missing_copies import check_copies
 from tracker_raft.admin.doctor.owners import check_owners
-from tracker_raft.admin.doctor.rollouts import check_rollouts
 from tracker_raft.cli.common import emit_json, error_text, json_option
 from tracker_raft.cli.selection import (
     cluster_meant,
@@ -32,6 +30,8 @@ from tracker_raft.cli.trackers_here import advice, trackers_here
 from tracker_raft.client import TrackerClient
 from tracker_raft.cluster.status import leader_of
 from tracker_raft.errors import Forbidden, LocalError, P2PError
+from tracker_raft.fleet.doctor.missing_copies import check_copies
+from tracker_raft.fleet.doctor.rollouts import check_rollouts
 from tracker_raft.identity.validity import AUTHORITY_DATES
 from tracker_raft.settings import Settings
 from tracker_raft.support.output.printing import echo, with_typed_options

@@ -11,12 +11,12 @@ from typing import Any
 
 import click
 
-from tracker_raft.admin.monitoring.fleet import failure_text, is_missed, is_switching, title
 from tracker_raft.admin.monitoring.words import counted
 from tracker_raft.cli.common import emit_json, json_option
 from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.client import TrackerClient
 from tracker_raft.errors import Unavailable
+from tracker_raft.fleet.monitoring.summary import failure_text, is_missed, is_switching, title
 from tracker_raft.support.output.escape import shown
 from tracker_raft.support.output.printing import aligned, echo_lines, with_typed_options
 from tracker_raft.support.output.screen import Line, screen

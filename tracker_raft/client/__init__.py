@@ -21,17 +21,7 @@ Modules, in reading order
 
 The other modules judge replies and arguments for those methods and for commands:
 
-* :mod:`.rollout_wait` decides when a wait for a rollout ends, and :mod:`.old_failures` which
-  failures predate that wait. :mod:`.undo` decides to which version a rollout can go back.
-  :mod:`.staying` says why versions stay on a host.
-* :mod:`.verdict` gives the state of a rollout, and its cure.
-* :mod:`.rollout_pages` reads a large rollout a page at a time.
-* :mod:`.agent_replies` has what only an agent reads in a reply.
 * :mod:`.features` says whether the trackers are new enough for a call.
-* :mod:`.stragglers` names the hosts that hold up a wait, and :mod:`.absences` absent servers.
-* :mod:`.crash_loops` finds agents that keep restarting, and :mod:`.drain_loops` does so in a drain.
-* :mod:`.history` says what the releases of a name mean for one version.
-* :mod:`.shortfalls` finds versions that have too few copies.
 * :mod:`.colon_names` recognises ``NAME:TAG`` where ``NAME@TAG`` is meant.
 * :mod:`.references` reads a version from text, a record or a result.
 """
@@ -42,12 +32,7 @@ from tracker_raft.support import exports
 
 if TYPE_CHECKING:
     from tracker_raft.client.async_client import AsyncTrackerClient as AsyncTrackerClient
-    from tracker_raft.client.calls.copies import Draining as Draining
-    from tracker_raft.client.calls.copies import MissingCopies as MissingCopies
-    from tracker_raft.client.calls.copies import VersionCopies as VersionCopies
     from tracker_raft.client.calls.membership import MemberState as MemberState
-    from tracker_raft.client.calls.staging import Committed as Committed
-    from tracker_raft.client.calls.staging import Staged as Staged
     from tracker_raft.client.calls.watch import Watch as Watch
     from tracker_raft.client.results import AgentRecord as AgentRecord
     from tracker_raft.client.results import Assignment as Assignment
@@ -78,26 +63,31 @@ if TYPE_CHECKING:
     from tracker_raft.client.results import Turn as Turn
     from tracker_raft.client.results import Undone as Undone
     from tracker_raft.client.results import UserState as UserState
-    from tracker_raft.client.rollout_wait import RolloutFailed as RolloutFailed
-    from tracker_raft.client.rollout_wait import WaitFailure as WaitFailure
     from tracker_raft.client.tracker_client import TrackerClient as TrackerClient
     from tracker_raft.client.tracker_status import TrackerStatus as TrackerStatus
     from tracker_raft.client.transport.call import Reply as Reply
+    from tracker_raft.fleet.client.calls.copies import Draining as Draining
+    from tracker_raft.fleet.client.calls.copies import MissingCopies as MissingCopies
+    from tracker_raft.fleet.client.calls.copies import VersionCopies as VersionCopies
+    from tracker_raft.fleet.client.calls.staging import Committed as Committed
+    from tracker_raft.fleet.client.calls.staging import Staged as Staged
+    from tracker_raft.fleet.client.rollout_wait import RolloutFailed as RolloutFailed
+    from tracker_raft.fleet.client.rollout_wait import WaitFailure as WaitFailure
 else:
     __getattr__, __dir__, __all__ = exports.attach(
         __name__,
         {
             "async_client": "AsyncTrackerClient",
             "transport.call": "Reply",
-            "calls.copies": "Draining MissingCopies VersionCopies",
+            "tracker_raft.fleet.client.calls.copies": "Draining MissingCopies VersionCopies",
             "calls.membership": "MemberState",
-            "calls.staging": "Committed Staged",
+            "tracker_raft.fleet.client.calls.staging": "Committed Staged",
             "results": "AgentRecord Assignment Assignments AuditedChange AuthorityState KeyState "
             "NamespaceMember NamespaceState OpenJoinLine OriginState OriginUpdate Page "
             "PartClaim PeerPage Placement Published Quota QuotaUse Release RequestedRole "
             "RetentionPolicy Rollout RolloutHost Switches SwitchFailure Tagged Turn Undone "
             "UserState",
-            "rollout_wait": "RolloutFailed WaitFailure",
+            "tracker_raft.fleet.client.rollout_wait": "RolloutFailed WaitFailure",
             "tracker_client": "TrackerClient",
             "tracker_status": "TrackerStatus",
             "calls.watch": "Watch",

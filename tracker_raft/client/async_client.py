@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from tracker_raft.client.calls.waiting import rollout_polls
 from tracker_raft.client.tracker_client import TrackerClient
+from tracker_raft.fleet.client.calls.waiting import rollout_polls
 from tracker_raft.support.async_wrappers import (
     Wrapper,
     arguments_of,

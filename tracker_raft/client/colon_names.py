@@ -6,8 +6,8 @@ A name may contain a colon, so this only gives hints.
 from __future__ import annotations
 
 from tracker_raft.errors import BadRequest
+from tracker_raft.origins.protocol.image_names import SCHEME, image_url
 from tracker_raft.protocol.commands import split_reference
-from tracker_raft.protocol.image_names import SCHEME, image_url
 
 
 def reference_meant(text: object) -> str | None:

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Protocol, TypeAlias
 
 from tracker_raft.errors import BadArgument, BadRequest
+from tracker_raft.origins.protocol.placed_repos import placed_name
 from tracker_raft.protocol.commands import FileRecord, split_reference
-from tracker_raft.protocol.placed_repos import placed_name
 
 
 class HasRecord(Protocol):

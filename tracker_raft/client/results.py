@@ -6,6 +6,9 @@ from collections.abc import Iterator, Mapping
 from dataclasses import field
 from datetime import UTC, datetime
 
+from tracker_raft.fleet.protocol.failure_codes import FailureCode, is_caused_by
+from tracker_raft.fleet.protocol.presence import NO_WORKERS, ServerReport
+from tracker_raft.fleet.protocol.releases import ReleaseState
 from tracker_raft.protocol.commands import (
     AccessRole,
     AgentState,
@@ -16,10 +19,7 @@ from tracker_raft.protocol.commands import (
     RolloutState,
     SwitchState,
 )
-from tracker_raft.protocol.failure_codes import FailureCode, is_caused_by
 from tracker_raft.protocol.meta import NO_META
-from tracker_raft.protocol.presence import NO_WORKERS, ServerReport
-from tracker_raft.protocol.releases import ReleaseState
 from tracker_raft.support import deprecated
 from tracker_raft.support.as_json import AsJson
 from tracker_raft.support.structs import dataclass
@@ -403,14 +403,14 @@ class Rollout(AsJson):
     def awaited(self) -> tuple[RolloutHost, ...]:
         """The hosts that the rollout waits for: those that are not skipped, and are live or only
         restarting."""
-        from tracker_raft.client.verdict.tally import UNCOUNTED, standing_of
+        from tracker_raft.fleet.client.verdict.tally import UNCOUNTED, standing_of
 
         return tuple(one for one in self.hosts if standing_of(one) not in UNCOUNTED)
 
     @property
     def is_complete(self) -> bool:
         """Whether all :attr:`awaited` hosts have the version, and there is no :attr:`obstacle`."""
-        from tracker_raft.client.verdict import Status, judge
+        from tracker_raft.fleet.client.verdict import Status, judge
 
         return judge(self).status is Status.COMPLETE
 
@@ -418,7 +418,7 @@ class Rollout(AsJson):
     def obstacle(self) -> str:
         """Why the rollout will not complete unless something changes. It is empty if nothing is in
         the way."""
-        from tracker_raft.client.verdict import judge
+        from tracker_raft.fleet.client.verdict import judge
 
         return judge(self).obstacle
 

@@ -41,7 +41,6 @@ from typing import TYPE_CHECKING, Any, Protocol, Self, TypeAlias, cast, runtime_
 
 from tracker_raft.client.calls import leadership
 from tracker_raft.client.calls.authorities import AuthorityCalls
-from tracker_raft.client.calls.copies import CopyCalls
 from tracker_raft.client.calls.decode import (
     LevelOrWord,
     address_of,
@@ -59,16 +58,10 @@ from tracker_raft.client.calls.decode import (
 from tracker_raft.client.calls.introduction import IntroductionCalls
 from tracker_raft.client.calls.invitations import InvitingCalls
 from tracker_raft.client.calls.membership import MemberCalls
-from tracker_raft.client.calls.origins import OriginCalls
 from tracker_raft.client.calls.pages import name_cursor, pages
 from tracker_raft.client.calls.publishing import PublishingCalls
-from tracker_raft.client.calls.releases import ReleaseCalls
 from tracker_raft.client.calls.retention import RetentionCalls
-from tracker_raft.client.calls.staging import PushSigner, StagingCalls
-from tracker_raft.client.calls.steering import SteeringCalls
-from tracker_raft.client.calls.turns import TurnCalls
 from tracker_raft.client.calls.users import UserCalls
-from tracker_raft.client.calls.waiting import WaitingCalls
 from tracker_raft.client.calls.watch import Watch, Watches
 from tracker_raft.client.colon_names import colon_hint
 from tracker_raft.client.references import Reference, check_prefix, reference_of
@@ -82,8 +75,15 @@ from tracker_raft.client.trust.renewing import CertificateRenewal
 from tracker_raft.client.trust.signed_writes import Write
 from tracker_raft.config import Address, ClientConfig
 from tracker_raft.errors import BadArgument, BadRequest, NotFound
+from tracker_raft.fleet.client.calls.copies import CopyCalls
+from tracker_raft.fleet.client.calls.releases import ReleaseCalls
+from tracker_raft.fleet.client.calls.staging import PushSigner, StagingCalls
+from tracker_raft.fleet.client.calls.steering import SteeringCalls
+from tracker_raft.fleet.client.calls.turns import TurnCalls
+from tracker_raft.fleet.client.calls.waiting import WaitingCalls
 from tracker_raft.identity.credentials import Credentials
 from tracker_raft.identity.tickets import Tickets
+from tracker_raft.origins.client import OriginCalls
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.changes import place_of
 from tracker_raft.protocol.commands import FileRecord, Level, Operation, content_bytes

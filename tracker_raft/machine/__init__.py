@@ -3,10 +3,7 @@
 Every tracker applies the same committed log entries in the same order, so all reach the same state.
 Therefore nothing here uses a clock, randomness, sockets or files, and a refusal is a reply.
 
-* A committed write takes effect in :meth:`.tracker_machine.TrackerMachine.apply`.
-* A rollout halts in ``placement/rollouts/``. :func:`.placement.rollouts.transitions.reported`
-  records the failure of a host. Then :meth:`.placement.rollouts.rollout.Rollout.is_halted` is true
-  if the rollout has a limit, and no other host may switch to that version.
+A committed write takes effect in :meth:`.tracker_machine.TrackerMachine.apply`.
 
 Terms
 -----
@@ -14,7 +11,6 @@ Terms
 * *Logical time* is the time that the leader has written into the newest entry.
 * A *lease* is a claim that ends at a logical time unless its owner renews it.
 * A *swarm* is the set of peers that serve one content.
-* A *placement* tells hosts to keep a name. A *rollout* brings them to a new version of it.
 * A *snapshot* is the whole state as bytes. The *state hash* lets replicas compare their states.
 
 Modules, in reading order
@@ -24,13 +20,10 @@ Modules, in reading order
 2. :mod:`.sessions` makes each write run once. It keeps replies (:mod:`.kept_reply`) for retries.
 3. :mod:`.handlers` runs the operations on the :mod:`.tables`. :mod:`.part` is their interface.
 4. :mod:`.names` stores names, versions and tags, and :mod:`.swarm` stores who serves them.
-5. :mod:`.pushes` stages a version until it has its copies, :mod:`.push_order` says whom its commit
-   overtakes, and :mod:`.placement` decides which
-   hosts keep it and when they switch to it.
-6. :mod:`.access` stores keys, rights and the audit trail, and :mod:`.settings` the settings of the
+5. :mod:`.access` stores keys, rights and the audit trail, and :mod:`.settings` the settings of the
    cluster.
-7. :mod:`.snapshot` writes and loads snapshots, and computes the state hash.
-8. :mod:`.upgrades` migrates the state when the cluster version rises, and :mod:`.legacy` has the
+6. :mod:`.snapshot` writes and loads snapshots, and computes the state hash.
+7. :mod:`.upgrades` migrates the state when the cluster version rises, and :mod:`.legacy` has the
    rules of older versions. Every condition on a version reads
    :class:`tracker_raft.versions.Features`, so a search for ``features.`` finds them all.
 

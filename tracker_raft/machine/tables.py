@@ -5,6 +5,9 @@ from __future__ import annotations
 from typing import Any
 
 from tracker_raft.config import MachineLimits
+from tracker_raft.fleet.machine.jobs import Jobs
+from tracker_raft.fleet.machine.placements import PlacementTable
+from tracker_raft.fleet.machine.pushes import PushTable
 from tracker_raft.machine.access.accounts import AccountTable
 from tracker_raft.machine.access.audit import AuditTrail
 from tracker_raft.machine.access.keys import AccessTable
@@ -13,18 +16,15 @@ from tracker_raft.machine.access.publishers import PublisherTable
 from tracker_raft.machine.access.role_requests import RoleRequestTable
 from tracker_raft.machine.access.rollover import RolloverTable
 from tracker_raft.machine.names.history import ChangeHistory
-from tracker_raft.machine.names.jobs import Jobs
-from tracker_raft.machine.names.origins import OriginTable
 from tracker_raft.machine.names.registry import Registry
 from tracker_raft.machine.part import StatePart
-from tracker_raft.machine.placement.placements import PlacementTable
-from tracker_raft.machine.pushes import PushTable
 from tracker_raft.machine.sessions import SessionTable
 from tracker_raft.machine.settings import ReplicatedSettings
 from tracker_raft.machine.snapshot.digest import Digest
 from tracker_raft.machine.swarm.swarm_table import SwarmTable
 from tracker_raft.machine.swarm.sweep import Sweep
 from tracker_raft.machine.swarm.unseeded import UnseededContents
+from tracker_raft.origins.machine.table import OriginTable
 from tracker_raft.protocol.records import FileRecord
 from tracker_raft.versions import Features
 

@@ -11,13 +11,13 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Final, NamedTuple
 
-from tracker_raft.machine.legacy.rollouts5.rows import TurnRow
+from tracker_raft.fleet.machine.legacy.rollouts5.rows import TurnRow
+from tracker_raft.fleet.machine.rollouts import releases
+from tracker_raft.fleet.machine.rollouts.releases import COMPLETE, UNDONE, History, ReleaseRow
+from tracker_raft.fleet.machine.rollouts.rollout import Rollout
+from tracker_raft.fleet.machine.rollouts.rows import QUEUED, GoodRow, HostRow
 from tracker_raft.machine.names.about import meta_in
 from tracker_raft.machine.names.registry import Registry
-from tracker_raft.machine.placement.rollouts import releases
-from tracker_raft.machine.placement.rollouts.releases import COMPLETE, UNDONE, History, ReleaseRow
-from tracker_raft.machine.placement.rollouts.rollout import Rollout
-from tracker_raft.machine.placement.rollouts.rows import QUEUED, GoodRow, HostRow
 from tracker_raft.machine.tables import Tables
 from tracker_raft.versions import Features
 

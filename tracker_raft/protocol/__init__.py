@@ -26,16 +26,8 @@ Modules, in reading order
 
 The other operations are grouped by subject. Read them when you need them:
 
-* Releases: :mod:`.releases` lists what has become of the versions of a placed reference.
-* Stored copies: :mod:`.reasons` has the table of what may be deleted, and :mod:`.inherited` says
-  which files need no new hashing.
-* Names: :mod:`.batches` publishes many at once, :mod:`.retention` tags and expires versions,
-  :mod:`.origins` binds a name to a URL, and :mod:`.staging` has the steps of a push.
-  :mod:`.jobs` adds those of a push with a base.
-* Hosts: :mod:`.swarm` says which peer serves what, :mod:`.agents` which hosts exist,
-  :mod:`.placements` what they should have, and :mod:`.copies` what they hold. :mod:`.turns` and
-  :mod:`.rollouts` let them switch to a new version a few at a time.
-  :mod:`.assignment_changes` shortens what an agent is sent.
+* Names: :mod:`.batches` publishes many at once, and :mod:`.retention` tags and expires versions.
+* Peers: :mod:`.swarm` says which peer serves what.
 * Rights: :mod:`.access` admits keys, and :mod:`.namespaces`, :mod:`.role_requests` and
   :mod:`.quotas` say what each may do. :mod:`.audit` reads what they did, and :mod:`.rollover`
   replaces the certificate authorities.
@@ -46,17 +38,12 @@ The other operations are grouped by subject. Read them when you need them:
 
 The rest are formats and phrases that both sides must agree on:
 
-* :mod:`.hashed_files` and :mod:`.placed_repos` derive the names of files that are bound by hash,
-  and of placed repositories and images. :mod:`.image_names` has the grammar of images.
-  :mod:`.wide_tags` handles the tags that older releases cannot read.
+* :mod:`.wide_tags` handles the tags that older releases cannot read.
 * :mod:`.name_patterns` says which names a search finds.
 * :mod:`.plain_words` names each operation for error messages. :mod:`.revocation` recognises the
   refusal of a revoked certificate.
-* :mod:`.failure_codes` says why an agent has failed. Older releases use :mod:`.failure_phrases`.
-* :mod:`.presence` says whether the Python workers of a host are there.
+* :mod:`.failure_phrases` has the words of errors that older releases recognise.
 * :mod:`.log_view` shows entries to people, and :mod:`.backup_format` defines the file of a backup.
 
 ``docs/internals/protocol.md`` specifies the protocol for authors of other clients.
-
-:mod:`.mirror_use` has the counts that the agents' mirrors report for the live page.
 """

@@ -26,37 +26,37 @@ from typing import Any, Final
 
 from tracker_raft import versions
 from tracker_raft.errors import UnknownOperation, Unsupported
+from tracker_raft.fleet.protocol.agents import *
+from tracker_raft.fleet.protocol.copies import *
+from tracker_raft.fleet.protocol.jobs import *
+from tracker_raft.fleet.protocol.placements import *
+from tracker_raft.fleet.protocol.releases import *
+from tracker_raft.fleet.protocol.rollouts import *
+from tracker_raft.fleet.protocol.staging import *
+from tracker_raft.fleet.protocol.turns import *
+from tracker_raft.origins.protocol.mirror_use import *
+from tracker_raft.origins.protocol.operations import *
 from tracker_raft.protocol.access import *
-from tracker_raft.protocol.agents import *
 from tracker_raft.protocol.audit import *
 from tracker_raft.protocol.backups import *
 from tracker_raft.protocol.batches import *
-from tracker_raft.protocol.copies import *
 from tracker_raft.protocol.fields import *
 from tracker_raft.protocol.fields import brief as brief
 from tracker_raft.protocol.files import *
-from tracker_raft.protocol.jobs import *
-from tracker_raft.protocol.mirror_use import *
 from tracker_raft.protocol.namespaces import *
 from tracker_raft.protocol.operation import Kind
 from tracker_raft.protocol.operation import Level as Level
 from tracker_raft.protocol.operation import Operation as Operation
 from tracker_raft.protocol.operation import names_written as names_written
-from tracker_raft.protocol.origins import *
-from tracker_raft.protocol.placements import *
 from tracker_raft.protocol.publishers import *
 from tracker_raft.protocol.quotas import *
 from tracker_raft.protocol.records import *
-from tracker_raft.protocol.releases import *
 from tracker_raft.protocol.retention import *
 from tracker_raft.protocol.role_requests import *
-from tracker_raft.protocol.rollouts import *
 from tracker_raft.protocol.rollover import *
 from tracker_raft.protocol.sessions import *
-from tracker_raft.protocol.staging import *
 from tracker_raft.protocol.swarm import *
 from tracker_raft.protocol.trackers import *
-from tracker_raft.protocol.turns import *
 from tracker_raft.protocol.write_queue import *
 
 

@@ -21,19 +21,17 @@ Modules, in reading order
 2. :mod:`.time_slices` shares the time of the loop, and :mod:`.buffers` limits the bytes that are
    held for clients.
 3. :mod:`.owners` checks that a client may use a request session, and :mod:`.own_signatures` that it
-   signs with its own key. :mod:`.leases` answers heartbeats, and logs :mod:`.renewals` and
-   :mod:`.progress` in batches. :mod:`.outage` extends leases after an outage.
+   signs with its own key. :mod:`.leases` answers heartbeats, and logs :mod:`.renewals` in batches.
+   :mod:`.outage` extends leases after an outage.
 4. :mod:`.long_polls` ends waiting requests a few at a time, and :mod:`.watches` holds the watches.
-   :mod:`.peer_polls` holds the long polls of peers: for what an agent should have
-   (:mod:`.assignments`), and for calls to a peer behind a router (:mod:`.invitations`).
+   :mod:`.peer_polls` holds the long polls of peers, such as those for calls to a peer behind a
+   router (:mod:`.invitations`).
    :mod:`.write_queues` lets the signed writers of one name wait for each other.
-   :mod:`.reach` keeps copies at loopback addresses from counting for other hosts.
 5. :mod:`.certificates` issues certificates with the keys that :mod:`.authorities` holds.
    :mod:`.own_identity` and :mod:`.own_certificate` keep this tracker's own certificate valid.
 6. :mod:`.admin` answers for status, members and the log, and :mod:`.backups` serves snapshots.
 
 No request may stop a tracker: unexpected exceptions end at :mod:`tracker_raft.support.boundary`.
 
-:mod:`.mirror_use` has the counts that the agents' mirrors report for the live page.
 :mod:`.read_extras` adds keys that only clients need to the replies of the state machine.
 """

@@ -11,13 +11,13 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from tracker_raft.errors import Busy, NoLeader, NotFound, P2PError, ShuttingDown
+from tracker_raft.fleet.server import progress
+from tracker_raft.fleet.server.reach import Reach
 from tracker_raft.protocol.commands import RENEW_MANY, Level, ReportAgent
 from tracker_raft.protocol.entries import pack_operation
 from tracker_raft.raft.replica import Replica
-from tracker_raft.server import progress
 from tracker_raft.server.connection import ClientConnection
 from tracker_raft.server.outage import Outage
-from tracker_raft.server.reach import Reach
 from tracker_raft.server.renewals import Renewals
 
 log = logging.getLogger(__name__)

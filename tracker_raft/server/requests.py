@@ -30,11 +30,15 @@ from tracker_raft.errors import (
     Unavailable,
     Unsupported,
 )
+from tracker_raft.fleet.protocol.agents import check_labels_allowed
+from tracker_raft.fleet.protocol.turns import require_turns
+from tracker_raft.fleet.server.assignments import AssignmentBoard
+from tracker_raft.fleet.server.reach import Reach
 from tracker_raft.identity import rights
 from tracker_raft.identity.tickets import TicketSigner
+from tracker_raft.origins.mirror_counts import MirrorUse
 from tracker_raft.protocol import commands, wire
 from tracker_raft.protocol.access import Actor
-from tracker_raft.protocol.agents import check_labels_allowed
 from tracker_raft.protocol.commands import INTEGER_MAX, Level, Operation, check_int
 from tracker_raft.protocol.entries import ROWS_SINCE, pack_operation, pack_publish
 from tracker_raft.protocol.envelope import level_of, numbered, request_of
@@ -46,7 +50,6 @@ from tracker_raft.protocol.signatures import (
     check_signature,
     check_time,
 )
-from tracker_raft.protocol.turns import require_turns
 from tracker_raft.protocol.wide_tags import check_tags_allowed
 from tracker_raft.raft.proposals.admission import RETRY_MAX_S
 from tracker_raft.raft.proposals.pending import (
@@ -58,15 +61,12 @@ from tracker_raft.raft.proposals.pending import (
     opened,
 )
 from tracker_raft.raft.replica import Replica
-from tracker_raft.server.assignments import AssignmentBoard
 from tracker_raft.server.connection import OPENING_MAX, ClientConnection
 from tracker_raft.server.invitations import InvitationBoard
 from tracker_raft.server.leases import Leases
-from tracker_raft.server.mirror_use import MirrorUse
 from tracker_raft.server.own_signatures import check_signer
 from tracker_raft.server.owners import User, admit, check_secret
 from tracker_raft.server.peer_polls import PollCallback
-from tracker_raft.server.reach import Reach
 from tracker_raft.server.read_extras import EXTENDED, with_extras
 from tracker_raft.server.time_slices import RoundBudget
 from tracker_raft.server.watches import Watches

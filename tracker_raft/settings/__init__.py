@@ -5,7 +5,7 @@ command); the environment; the file ``p2p.toml``; the default. ``--config`` or `
 the file. Otherwise it is ``p2p-cluster/p2p.toml`` in the user's configuration directory, if that
 exists.
 
-:mod:`.switches` reads the settings of switch commands.
+:mod:`tracker_raft.fleet.switch_settings` reads the settings of switch commands.
 """
 
 from __future__ import annotations
@@ -21,16 +21,16 @@ from typing import Any, Final, Self
 
 from tracker_raft.config import Address, is_loopback
 from tracker_raft.errors import BadRequest, LocalError
-from tracker_raft.identity import own_clusters
-from tracker_raft.identity.credentials import DIRECTORY, Credentials
-from tracker_raft.protocol.fields import brief
-from tracker_raft.settings.switches import (
+from tracker_raft.fleet.switch_settings import (
     SWITCH_TIMEOUT_S,
     NameCommand,
     command_of,
     name_commands_of,
     timeout_of,
 )
+from tracker_raft.identity import own_clusters
+from tracker_raft.identity.credentials import DIRECTORY, Credentials
+from tracker_raft.protocol.fields import brief
 from tracker_raft.support.arguments import (
     check_fields,
     checked,
@@ -88,7 +88,7 @@ class Settings:
     """Whether pieces are encrypted, if this peer has an identity."""
     origins: tuple[str, ...] = dataclasses.field(default=(), repr=False)
     """Beginnings of URLs that this machine may read with its own rights, to fetch names that are
-    published from them (:mod:`peer.transfer.origin.opening`)."""
+    published from them (:mod:`peer.origins.opening`)."""
     identity: str | None = None
     """The directory of this client's credentials, or ``none`` to connect without any. None means
     the credentials of the cluster that this user has joined or started, if the trackers belong to

@@ -18,6 +18,11 @@ def is_windows() -> bool:
     return sys.platform == "win32"
 
 
+def _full_name(module: str, package: str) -> str:
+    is_full = module.partition(".")[0] == package.partition(".")[0]
+    return module if is_full else f"{package}.{module}"
+
+
 def attach(
     package: str,
     names: Mapping[str, str],
@@ -27,9 +32,10 @@ def attach(
     """Return the ``__getattr__``, ``__dir__`` and ``__all__`` that let ``package`` import each
     public name at its first use.
 
-    ``names`` maps each module of the package to its public names, divided by spaces. ``renamed``
-    gives the successor of each deprecated name. ``internal`` has the names that only agents and
-    peers need. They can be imported, but ``dir()``, ``help()`` and the reference leave them out.
+    ``names`` maps each module to its public names, divided by spaces. A module outside the package
+    has its full name. ``renamed`` gives the successor of each deprecated name. ``internal`` has the
+    names that only agents and peers need. They can be imported, but ``dir()``, ``help()`` and the
+    reference leave them out.
     """
     successors = renamed or {}
     module_of = {name: module for module, held in names.items() for name in held.split()}
@@ -38,7 +44,7 @@ def attach(
         if name in module_of:
             if is_windows():
                 raise ImportError(WINDOWS)
-            value = getattr(import_module(f"{package}.{module_of[name]}"), name)
+            value = getattr(import_module(_full_name(module_of[name], package)), name)
             setattr(sys.modules[package], name, value)
             return value
         if name in successors:

@@ -20,6 +20,106 @@ def _moved(names: str, *, out_of: str, into: str) -> dict[str, str]:
 
 
 SUCCESSORS: Final = {
+    # The paths of 0.9.0.
+    **_moved("agent pushing store", out_of="peer", into="peer.fleet"),
+    **_moved(
+        "agent background path push store store_reasons", out_of="peer.cli", into="peer.fleet.cli"
+    ),
+    **_moved(
+        "agent_file bad_releases early_copy host lapsed_links short_ids stored_file through_agent",
+        out_of="peer.fetching",
+        into="peer.fleet.fetching",
+    ),
+    **_moved(
+        "exits family forkers load_call loaded_copy loading orders plan programs proofs shelf "
+        "under_gunicorn under_pools under_uwsgi",
+        out_of="peer.following",
+        into="peer.fleet.following",
+    ),
+    **_moved("listings relayed unchanged urls", out_of="peer.pushing", into="peer.origins.pushing"),
+    **_moved("agent_socket lagging loads", out_of="peer.support", into="peer.fleet"),
+    **_moved("host_store pushed_files", out_of="peer.transfer.delta", into="peer.fleet.delta"),
+    **_moved(
+        "missing_copies rollouts",
+        out_of="tracker_raft.admin.doctor",
+        into="tracker_raft.fleet.doctor",
+    ),
+    **_moved(
+        "hosts rollout_events rollout_row",
+        out_of="tracker_raft.admin.monitoring",
+        into="tracker_raft.fleet.monitoring",
+    ),
+    **_moved(
+        "agents_wait drain history kubernetes placements rollout",
+        out_of="tracker_raft.cli",
+        into="tracker_raft.fleet.cli",
+    ),
+    **_moved(
+        "absences agent_replies crash_loops drain_loops history old_failures rollout_pages "
+        "rollout_wait shortfalls staying stragglers undo verdict",
+        out_of="tracker_raft.client",
+        into="tracker_raft.fleet.client",
+    ),
+    **_moved(
+        "copies placements releases staging steering turns waiting",
+        out_of="tracker_raft.client.calls",
+        into="tracker_raft.fleet.client.calls",
+    ),
+    **_moved("push_order pushes", out_of="tracker_raft.machine", into="tracker_raft.fleet.machine"),
+    **_moved(
+        "placements pushes",
+        out_of="tracker_raft.machine.handlers",
+        into="tracker_raft.fleet.machine.handlers",
+    ),
+    **_moved(
+        "completion6 copies4 eviction8 eviction9 pushes9 rollouts5 successors9 uses8",
+        out_of="tracker_raft.machine.legacy",
+        into="tracker_raft.fleet.machine.legacy",
+    ),
+    **_moved(
+        "attempts descent jobs lineage overdue reasons retreats",
+        out_of="tracker_raft.machine.names",
+        into="tracker_raft.fleet.machine",
+    ),
+    **_moved(
+        "agents assignment_changes copies failure_codes inherited jobs placements presence "
+        "reasons releases rollouts staging turns",
+        out_of="tracker_raft.protocol",
+        into="tracker_raft.fleet.protocol",
+    ),
+    **_moved(
+        "hashed_files image_names mirror_use placed_repos",
+        out_of="tracker_raft.protocol",
+        into="tracker_raft.origins.protocol",
+    ),
+    **_moved(
+        "assignments progress reach", out_of="tracker_raft.server", into="tracker_raft.fleet.server"
+    ),
+    **_moved(
+        "agent_nemeses agents releases",
+        out_of="tracker_raft.testing",
+        into="tracker_raft.fleet.testing",
+    ),
+    "peer.api.publishing": "peer.origins.api",
+    "peer.api.pushing": "peer.fleet.api",
+    "peer.cli.gateways": "peer.gateways.cli.options",
+    "peer.cli.hub": "peer.gateways.cli.hub",
+    "peer.cli.origins": "peer.origins.cli",
+    "peer.fetching.bound_names": "peer.origins.bound_names",
+    "peer.reading.keeping": "peer.fleet.fetching.keeping",
+    "peer.transfer.origin": "peer.origins",
+    "tracker_raft.admin.kubernetes": "tracker_raft.fleet.kubernetes",
+    "tracker_raft.admin.monitoring.fleet": "tracker_raft.fleet.monitoring.summary",
+    "tracker_raft.admin.monitoring.fleet_stats": "tracker_raft.fleet.monitoring.stats",
+    "tracker_raft.admin.shared_layers": "tracker_raft.origins.shared_layers",
+    "tracker_raft.client.calls.origins": "tracker_raft.origins.client",
+    "tracker_raft.machine.handlers.origins": "tracker_raft.origins.machine.handlers",
+    "tracker_raft.machine.names.listings": "tracker_raft.origins.machine.listings",
+    "tracker_raft.machine.names.origins": "tracker_raft.origins.machine.table",
+    "tracker_raft.machine.placement": "tracker_raft.fleet.machine",
+    "tracker_raft.protocol.origins": "tracker_raft.origins.protocol.operations",
+    "tracker_raft.server.mirror_use": "tracker_raft.origins.mirror_counts",
+    "tracker_raft.settings.switches": "tracker_raft.fleet.switch_settings",
     # The paths of 0.8.0.
     "peer.support.at_exit": "tracker_raft.support.system.at_exit",
     "peer.transfer.download.last_resort": "peer.transfer.origin.last_resort",
@@ -97,7 +197,13 @@ class FormerModules:
     ) -> ModuleSpec | None:
         if (successor := successor_of(name)) is None:
             return None
-        return ModuleSpec(name, self, origin=name.rpartition(".")[2], loader_state=successor)  # type: ignore[arg-type]
+        return ModuleSpec(
+            name,
+            self,  # type: ignore[arg-type]
+            origin=name.rpartition(".")[2],
+            loader_state=successor,
+            is_package=f"{name}.__main__" in SUCCESSORS,  # ``python -m`` then runs that module
+        )
 
     def get_code(self, name: str) -> CodeType:
         """Return the code of the successor, so that ``python -m`` runs a former path."""

@@ -24,9 +24,8 @@ Terms
 Modules, in reading order
 -------------------------
 1. :mod:`.nemeses` has the faults, such as ``kill``, ``isolate`` and ``slow_disk``. They act on the
-   :class:`.cluster.ChaosCluster` of :mod:`.cluster`. :mod:`.agents` runs real agents beside it, and
-   :mod:`.agent_nemeses` has their faults. :mod:`.fault_names` is the type of all their names.
-   :mod:`.users` gives a test peers and clients with other identities.
+   :class:`.cluster.ChaosCluster` of :mod:`.cluster`. :mod:`.fault_names` is the type of all their
+   names. :mod:`.users` gives a test peers and clients with other identities.
 2. :mod:`.plugin` has the fixtures and options. It is the only module that imports pytest.
    :mod:`.default_cluster` decides which cluster a test finds, and :mod:`.isolation` hides the
    user's own. :mod:`.emptying` empties a cluster for the next test. :mod:`.port_ranges` and
@@ -35,8 +34,8 @@ Modules, in reading order
    records what happened when.
 4. :mod:`.linearizability` records a history and checks it.
 5. :mod:`.command` starts a :mod:`.campaign`. Meanwhile :mod:`.workload` keeps the trackers busy
-   with clients of :mod:`.recorded_client`, :mod:`.transfers` shares and fetches files, and
-   :mod:`.releases` pushes to the agents. :mod:`.footprint` measures the trackers.
+   with clients of :mod:`.recorded_client`, and :mod:`.transfers` shares and fetches files.
+   :mod:`.footprint` measures the trackers.
 6. :mod:`.evidence` judges the run. :mod:`.replay` checks each answer against the log,
    :mod:`.resources` looks for growth, and :mod:`.report` writes the result as HTML.
 
@@ -48,7 +47,8 @@ These modules carry out the faults:
 * :mod:`.node` and :mod:`.tracker` start a tracker whose disk and clock obey :mod:`.switches`.
 * :mod:`.directories` makes temporary directories, and finds the leftovers of killed runs.
 
-Nothing else in ``tracker_raft`` imports this package.
+:mod:`tracker_raft.fleet.testing` adds agents and their faults. Nothing else in ``tracker_raft``
+imports this package.
 """
 
 from typing import TYPE_CHECKING
@@ -56,14 +56,14 @@ from typing import TYPE_CHECKING
 from tracker_raft.support import exports
 
 if TYPE_CHECKING:
-    from tracker_raft.testing.agent_nemeses import AGENT_NEMESES as AGENT_NEMESES
-    from tracker_raft.testing.agent_nemeses import crash_loop_agent as crash_loop_agent
-    from tracker_raft.testing.agent_nemeses import fill_store as fill_store
-    from tracker_raft.testing.agent_nemeses import freeze_agent as freeze_agent
-    from tracker_raft.testing.agent_nemeses import kill_agent as kill_agent
-    from tracker_raft.testing.agent_nemeses import rot_store as rot_store
-    from tracker_raft.testing.agent_nemeses import slow_agent as slow_agent
-    from tracker_raft.testing.agent_nemeses import wipe_store as wipe_store
+    from tracker_raft.fleet.testing.agent_nemeses import AGENT_NEMESES as AGENT_NEMESES
+    from tracker_raft.fleet.testing.agent_nemeses import crash_loop_agent as crash_loop_agent
+    from tracker_raft.fleet.testing.agent_nemeses import fill_store as fill_store
+    from tracker_raft.fleet.testing.agent_nemeses import freeze_agent as freeze_agent
+    from tracker_raft.fleet.testing.agent_nemeses import kill_agent as kill_agent
+    from tracker_raft.fleet.testing.agent_nemeses import rot_store as rot_store
+    from tracker_raft.fleet.testing.agent_nemeses import slow_agent as slow_agent
+    from tracker_raft.fleet.testing.agent_nemeses import wipe_store as wipe_store
     from tracker_raft.testing.chaos import Chaos as Chaos
     from tracker_raft.testing.cluster import ChaosCluster as ChaosCluster
     from tracker_raft.testing.evidence import Finding as Finding
@@ -101,8 +101,8 @@ else:
     __getattr__, __dir__, __all__ = exports.attach(
         __name__,
         {
-            "agent_nemeses": "AGENT_NEMESES crash_loop_agent fill_store freeze_agent kill_agent "
-            "rot_store slow_agent wipe_store",
+            "tracker_raft.fleet.testing.agent_nemeses": "AGENT_NEMESES crash_loop_agent "
+            "fill_store freeze_agent kill_agent rot_store slow_agent wipe_store",
             "chaos": "Chaos",
             "cluster": "ChaosCluster",
             "evidence": "Observations Finding judge",

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any, Self
 
 from tracker_raft.errors import Damaged, NotFound, P2PError
+from tracker_raft.fleet.testing.releases import Releases
 from tracker_raft.support.structs import dataclass
 from tracker_raft.testing.chaos import Chaos
 from tracker_raft.testing.cluster import ChaosCluster
@@ -19,7 +20,6 @@ from tracker_raft.testing.directories import remove_leftovers
 from tracker_raft.testing.evidence import Observations
 from tracker_raft.testing.footprint import Meter, lasting_strays
 from tracker_raft.testing.linearizability import History
-from tracker_raft.testing.releases import Releases
 from tracker_raft.testing.transfers import Transfers
 from tracker_raft.testing.workload import CLIENTS, Workload
 from tracker_raft.versions import SOFTWARE

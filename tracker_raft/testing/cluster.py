@@ -17,6 +17,7 @@ from tracker_raft.cluster import Cluster
 from tracker_raft.cluster.launch import Launch, bring_up
 from tracker_raft.cluster.status import NodeReport, to_json
 from tracker_raft.errors import BadRequest, P2PError
+from tracker_raft.fleet.testing.agents import Agents
 from tracker_raft.identity.credentials import DIRECTORY, Credentials
 from tracker_raft.identity.principal import AccessRole
 from tracker_raft.support.arguments import (
@@ -26,7 +27,6 @@ from tracker_raft.support.arguments import (
 )
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.unused import must_enter
-from tracker_raft.testing.agents import Agents
 from tracker_raft.testing.directories import RunDirectory
 from tracker_raft.testing.emptying import start_empty
 from tracker_raft.testing.isolation import Isolation, follow_members

@@ -102,7 +102,7 @@ def chaos(
     as_json: bool,
 ) -> None:
     from tracker_raft.cluster.launch import check_nodes
-    from tracker_raft.testing.agent_nemeses import AGENT_NEMESES
+    from tracker_raft.fleet.testing.agent_nemeses import AGENT_NEMESES
     from tracker_raft.testing.campaign import CampaignRun, Plan, carry_out
     from tracker_raft.testing.chaos import new_seed
     from tracker_raft.testing.nemeses import checked

@@ -28,6 +28,7 @@ from pathlib import Path
 
 from tracker_raft.cluster import Cluster
 from tracker_raft.errors import LocalError
+from tracker_raft.fleet.testing.agent_nemeses import AGENT_NEMESES
 from tracker_raft.raft.log import head
 from tracker_raft.raft.log.directory import Directory
 from tracker_raft.raft.log.segments import Segment
@@ -35,7 +36,6 @@ from tracker_raft.support import arguments
 from tracker_raft.support.arguments import Duration, in_seconds
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.unused import must_enter
-from tracker_raft.testing.agent_nemeses import AGENT_NEMESES
 from tracker_raft.testing.cluster import ChaosCluster, require_chaos
 from tracker_raft.testing.conditions import CUT, Conditions
 from tracker_raft.testing.network import CLIENTS, between

@@ -10,8 +10,8 @@ from typing import Final
 
 import click
 
-from peer.store.layout import StoreLayout
-from peer.store.local.holder import holders_of
+from peer.fleet.store.layout import StoreLayout
+from peer.fleet.store.local.holder import holders_of
 from peer.transfer.announce.other_seeders import PEERS_ASKED
 from tracker_raft.cli.common import APP, error_text
 from tracker_raft.client import TrackerClient

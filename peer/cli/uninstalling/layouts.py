@@ -12,11 +12,11 @@ from typing import Final
 from peer.cli.uninstalling.items import Item, Shape, entries, is_directory
 from peer.content.manifest import parents_of
 from peer.files.removal import directories_below, files_below
-from peer.store.disk import DISK
-from peer.store.file_times import is_marked
-from peer.store.local.directory import OWNER, PATHS
-from peer.store.local.links import VERSIONS, Links
-from peer.store.local.trees import inside
+from peer.fleet.store.disk import DISK
+from peer.fleet.store.file_times import is_marked
+from peer.fleet.store.local.directory import OWNER, PATHS
+from peer.fleet.store.local.links import VERSIONS, Links
+from peer.fleet.store.local.trees import inside
 from tracker_raft.cluster.state import Layout
 
 _ID: Final = "[0-9a-f]{64}"

@@ -10,17 +10,17 @@ from contextlib import suppress
 from dataclasses import field
 from pathlib import Path
 
-from peer.agent.process import AgentProcess, agent_of, served_stores
 from peer.cli.uninstalling import layouts
 from peer.cli.uninstalling.items import Item, Shape, entries
 from peer.cli.uninstalling.remains import Remain, of_node
 from peer.files import hash_cache
+from peer.fleet.agent.process import AgentProcess, agent_of, served_stores
+from peer.fleet.agent_socket.location import connect, sockets_of
+from peer.fleet.store.layout import FORMAT
+from peer.fleet.store.local.directory import PATHS
+from peer.fleet.store.local.location import store_beside
+from peer.fleet.store.local.places import Kind, recorded, targets
 from peer.gateways.hub.cache import default_cache
-from peer.store.layout import FORMAT
-from peer.store.local.directory import PATHS
-from peer.store.local.location import store_beside
-from peer.store.local.places import Kind, recorded, targets
-from peer.support.agent_socket.location import connect, sockets_of
 from tracker_raft.cli.completion import start_up_line
 from tracker_raft.cli.selection import last_cluster
 from tracker_raft.cluster.process import Processes

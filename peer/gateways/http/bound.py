@@ -10,16 +10,16 @@ from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from functools import partial
 
-from peer.agent.bound import BoundNames, BoundRead
 from peer.content.manifest import Kind, Manifest
+from peer.fleet.agent.bound import BoundNames, BoundRead
+from peer.origins.draft import has_digest
+from peer.origins.files import OriginChanged
 from peer.reading.file import FileSource, VerifiedFile, linger_s
 from peer.reading.reader import Reader
 from peer.reading.sources import ArrivingSource
 from peer.tasks import Cancel, result_of, wait_for
 from peer.transfer.download.arriving import ArrivingFile, arrived_store
 from peer.transfer.download.downloader import Download
-from peer.transfer.origin.draft import has_digest
-from peer.transfer.origin.files import OriginChanged
 from tracker_raft.errors import P2PError
 
 

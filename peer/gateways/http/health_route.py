@@ -1,6 +1,6 @@
 """The route of the agent's socket that says whether its store takes writes.
 
-:mod:`peer.support.agent_socket.health` asks it. One write at a time answers all who ask. A disk
+:mod:`peer.fleet.agent_socket.health` asks it. One write at a time answers all who ask. A disk
 that writes other data meanwhile is busy, and does not hang.
 """
 
@@ -12,9 +12,9 @@ from concurrent.futures import Future
 from contextlib import suppress
 from typing import Final
 
-from peer.agent.stalls import BUSY_BYTES
-from peer.store import ContentStore
-from peer.support.agent_socket.health import HANGS_STATUS, ROUTE, Sickness
+from peer.fleet.agent.stalls import BUSY_BYTES
+from peer.fleet.agent_socket.health import HANGS_STATUS, ROUTE, Sickness
+from peer.fleet.store import ContentStore
 from peer.tasks import Scope
 from tracker_raft.support.http.connection import HttpConnection
 from tracker_raft.support.http.messages import Request, Response, said

@@ -30,21 +30,21 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, Final, TypeVar
 
-from peer.agent.bound import BoundNames, BoundRead
-from peer.agent.fetches import Fetches
 from peer.content.manifest import Manifest
 from peer.fetching.resolver import Resolved
+from peer.fleet.agent.bound import BoundNames, BoundRead
+from peer.fleet.agent.fetches import Fetches
+from peer.fleet.agent_socket import events
+from peer.fleet.store import ContentStore
 from peer.gateways.access import Access
 from peer.gateways.http.bound import BoundFiles
 from peer.gateways.http.responses import BYTES, Responder, Unread, held_back, refusal, unmet
 from peer.node import Peer
+from peer.origins.fetching import Read
 from peer.reading.index import listing_of
 from peer.reading.reader import Reader
 from peer.reading.references import meanings
-from peer.store import ContentStore
-from peer.support.agent_socket import events
 from peer.tasks import Scope, result_of
-from peer.transfer.origin.fetching import Read
 from tracker_raft.errors import BadRequest, Forbidden, NotFound, P2PError, Unavailable, Unsupported
 from tracker_raft.protocol.commands import parse_content_hex
 from tracker_raft.support.http.connection import HttpConnection

@@ -1,8 +1,8 @@
 """The routes of the agent's socket through which followers take part in switches.
 
-``GET /orders/REFERENCE`` streams the orders of :mod:`peer.agent.workers` for as long as the worker
-lives, and ``POST /outcome`` reports on one. The socket for the server group serves nothing else.
-``POST /retire`` is for the agent's user, and the agent's TCP port serves none of them.
+``GET /orders/REFERENCE`` streams the orders of :mod:`peer.fleet.agent.workers` for as long as the
+worker lives, and ``POST /outcome`` reports on one. The socket for the server group serves nothing
+else. ``POST /retire`` is for the agent's user, and the agent's TCP port serves none of them.
 """
 
 from __future__ import annotations
@@ -14,8 +14,8 @@ from collections.abc import AsyncGenerator, Callable, Collection, Mapping
 from contextlib import suppress
 from typing import Final
 
-from peer.agent.worker import Worker
-from peer.agent.workers import Workers
+from peer.fleet.agent.worker import Worker
+from peer.fleet.agent.workers import Workers
 from tracker_raft.errors import P2PError
 from tracker_raft.support.http.connection import HttpConnection
 from tracker_raft.support.http.messages import EVENTS, Request, Response, said

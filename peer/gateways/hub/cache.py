@@ -30,8 +30,8 @@ from peer.files.kept_rights import link_keeps_readers
 from peer.files.open_files import sync_path
 from peer.gateways.hub.listing import BAD_TOKEN, Repo
 from peer.gateways.hub.routes import STORED
+from peer.origins.hub import PAGES_MAX, HubPath, next_query
 from peer.tasks import Scope
-from peer.transfer.origin.hub import PAGES_MAX, HubPath, next_query
 from tracker_raft.config import Address
 from tracker_raft.errors import LocalError, NotFound
 from tracker_raft.support.net.local_users import LocalUsers

@@ -9,8 +9,9 @@ from functools import partial
 from typing import Final
 from urllib.parse import urlsplit
 
-from peer.agent.fetches import Fetches
 from peer.files.scan import Scanned
+from peer.fleet.agent.fetches import Fetches
+from peer.fleet.store import ContentStore
 from peer.gateways.access import Access, local_address
 from peer.gateways.http.responses import Responder
 from peer.gateways.hub.api import LIMITS, HubApi
@@ -23,12 +24,11 @@ from peer.gateways.hub.preheat import placed_repositories
 from peer.gateways.hub.upstream import Hub
 from peer.gateways.pull_through.core import PullThrough
 from peer.node import Peer
+from peer.origins.credentials import hub_endpoint
+from peer.origins.urls import WEB
 from peer.reading.reader import Reader
-from peer.store import ContentStore
 from peer.support.http_thread import HttpThread
 from peer.tasks import Scope
-from peer.transfer.origin.credentials import hub_endpoint
-from peer.transfer.origin.urls import WEB
 from tracker_raft.config import Address, is_loopback
 from tracker_raft.errors import BadRequest
 

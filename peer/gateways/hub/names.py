@@ -13,13 +13,13 @@ from typing import Final
 
 from peer.content.tree import FileTree
 from peer.fetching.resolver import Resolved
+from peer.fleet.store.files import file_keys
 from peer.gateways.hub.digests import OwnFile
 from peer.gateways.hub.listing import COMMIT, HubRefusal, Repo, Revision, Tree
 from peer.gateways.hub.namespaces import may_be_own
 from peer.gateways.pull_through.answers import Answers
 from peer.node import Peer
 from peer.reading.reader import Reader
-from peer.store.files import file_keys
 from tracker_raft.errors import BadRequest, NotFound, P2PError, Refused, Unavailable
 from tracker_raft.protocol.commands import check_name
 from tracker_raft.support.output.hints import quoted_command

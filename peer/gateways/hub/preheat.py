@@ -10,11 +10,11 @@ from peer.gateways.hub.upstream import Hub
 from peer.gateways.pull_through.blob import Blob
 from peer.gateways.pull_through.preheat import BlobLister
 from peer.node import Peer
-from peer.transfer.origin.credentials import hub_credentials
-from peer.transfer.origin.hub import HubPath
-from peer.transfer.origin.opening import is_listed
-from peer.transfer.origin.urls import encoded_url
-from tracker_raft.protocol.placed_repos import repo_url
+from peer.origins.credentials import hub_credentials
+from peer.origins.hub import HubPath
+from peer.origins.opening import is_listed
+from peer.origins.urls import encoded_url
+from tracker_raft.origins.protocol.placed_repos import repo_url
 
 FOLLOW_S: Final = 600.0
 """The seconds between two checks of which commit a placed branch points to."""

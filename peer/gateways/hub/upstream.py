@@ -20,6 +20,7 @@ from functools import partial
 from typing import Any, Final
 from urllib.parse import quote, urljoin, urlsplit
 
+from peer.fleet.store.room import NoRoom
 from peer.gateways.hub.listing import (
     BAD_TOKEN,
     COMMIT,
@@ -34,13 +35,12 @@ from peer.gateways.hub.listing import (
 from peer.gateways.pull_through.answers import Answers
 from peer.gateways.pull_through.blob import Blob
 from peer.gateways.pull_through.questions import Questions, Recent
-from peer.store.room import NoRoom
+from peer.origins.address import KeptAddress
+from peer.origins.files import OriginError, OriginRefused
+from peer.origins.http import HttpOrigin
+from peer.origins.hub import PAGES_MAX, ask_json
+from peer.origins.session import REDIRECTS_MAX, Session, is_same_server
 from peer.tasks import Scope
-from peer.transfer.origin.address import KeptAddress
-from peer.transfer.origin.files import OriginError, OriginRefused
-from peer.transfer.origin.http import HttpOrigin
-from peer.transfer.origin.hub import PAGES_MAX, ask_json
-from peer.transfer.origin.session import REDIRECTS_MAX, Session, is_same_server
 from tracker_raft.errors import P2PError, Unavailable
 from tracker_raft.support.structs import dataclass
 

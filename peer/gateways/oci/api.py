@@ -17,8 +17,8 @@ from peer.gateways.oci.replies import VERSION, QuotaSpent, Unlisted, as_error, a
 from peer.gateways.oci.routes import BLOBS, MANIFESTS, Route, is_accepted, list_query, route_of
 from peer.gateways.pull_through.blob import Refusal, WrongBytes
 from peer.gateways.pull_through.opening import Opener
-from peer.transfer.origin.oci.manifests import Manifest, own_platform
-from peer.transfer.origin.oci.names import is_digest
+from peer.origins.oci.manifests import Manifest, own_platform
+from peer.origins.oci.names import is_digest
 from tracker_raft.errors import P2PError
 from tracker_raft.support.http.messages import JSON, Request, Response
 from tracker_raft.support.http.port import DATA, RECEIVE_BYTES

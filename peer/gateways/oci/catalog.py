@@ -30,10 +30,10 @@ from peer.gateways.pull_through.answers import Answers
 from peer.gateways.pull_through.blob import Blob, Refusal
 from peer.gateways.pull_through.files import BlobFiles
 from peer.gateways.pull_through.questions import Questions, Recent
+from peer.origins.oci.client import Client, Registries
+from peer.origins.oci.manifests import BadManifest, Descriptor, Manifest
+from peer.origins.oci.names import SCHEME, Repository, hash_of, is_digest
 from peer.tasks import Scope
-from peer.transfer.origin.oci.client import Client, Registries
-from peer.transfer.origin.oci.manifests import BadManifest, Descriptor, Manifest
-from peer.transfer.origin.oci.names import SCHEME, Repository, hash_of, is_digest
 from tracker_raft.errors import P2PError, Unavailable
 from tracker_raft.support.structs import dataclass
 

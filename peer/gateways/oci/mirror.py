@@ -15,10 +15,10 @@ from peer.gateways.oci.catalog import Catalog
 from peer.gateways.oci.options import OciOptions
 from peer.gateways.oci.preheat import placed_images
 from peer.gateways.pull_through.core import PullThrough
+from peer.origins.oci.client import Registries
+from peer.origins.oci.names import BadName, checked_prefix
 from peer.support.http_thread import HttpThread
 from peer.tasks import Scope
-from peer.transfer.origin.oci.client import Registries
-from peer.transfer.origin.oci.names import BadName, checked_prefix
 from tracker_raft.config import is_loopback
 from tracker_raft.errors import BadRequest
 from tracker_raft.support.http.messages import host_of

@@ -12,11 +12,11 @@ from peer.gateways.oci.routes import MANIFESTS, Route
 from peer.gateways.pull_through.answers import Answers
 from peer.gateways.pull_through.blob import Blob, Refusal
 from peer.gateways.pull_through.preheat import BlobLister
-from peer.transfer.origin.oci.client import INDEX_DEPTH_MAX, Registries
-from peer.transfer.origin.oci.manifests import BadManifest, Manifest, own_platform
-from peer.transfer.origin.oci.names import Image, is_digest, listed_scheme
+from peer.origins.oci.client import INDEX_DEPTH_MAX, Registries
+from peer.origins.oci.manifests import BadManifest, Manifest, own_platform
+from peer.origins.oci.names import Image, is_digest, listed_scheme
 from tracker_raft.errors import Unavailable
-from tracker_raft.protocol.placed_repos import repo_url
+from tracker_raft.origins.protocol.placed_repos import repo_url
 
 FOLLOW_S: Final = 60.0
 """The seconds between two checks of which digest a placed image's tag points to."""

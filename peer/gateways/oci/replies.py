@@ -11,7 +11,7 @@ from urllib.parse import parse_qsl, urlencode
 
 from peer.gateways.oci.routes import BLOBS, MANIFESTS, Route
 from peer.gateways.pull_through.blob import Refusal, WrongBytes
-from peer.transfer.origin.oci.names import BadName
+from peer.origins.oci.names import BadName
 from tracker_raft.errors import Forbidden, P2PError, Unavailable
 from tracker_raft.support.http.messages import JSON, Request, Response
 

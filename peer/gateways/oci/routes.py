@@ -12,7 +12,7 @@ from typing import Final
 from urllib.parse import urlencode
 
 from peer.gateways.pull_through.blob import Refusal
-from peer.transfer.origin.oci.names import BadName, Repository, check_digest, check_reference
+from peer.origins.oci.names import BadName, Repository, check_digest, check_reference
 from tracker_raft.support.http.messages import Request
 from tracker_raft.support.structs import dataclass
 

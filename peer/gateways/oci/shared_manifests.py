@@ -17,11 +17,11 @@ from peer.gateways.pull_through.bodies import stored_file
 from peer.gateways.pull_through.fetch import FileFetch
 from peer.gateways.pull_through.files import BlobFiles
 from peer.gateways.pull_through.questions import Questions
+from peer.origins.files import Origin, OriginFile, OriginRefused
+from peer.origins.oci.client import Client
+from peer.origins.oci.manifests import MANIFEST_BYTES_MAX, MEDIA_TYPES, Descriptor, Manifest
+from peer.origins.oci.names import SCHEME, hash_of
 from peer.tasks.waiting import wait_for
-from peer.transfer.origin.files import Origin, OriginFile, OriginRefused
-from peer.transfer.origin.oci.client import Client
-from peer.transfer.origin.oci.manifests import MANIFEST_BYTES_MAX, MEDIA_TYPES, Descriptor, Manifest
-from peer.transfer.origin.oci.names import SCHEME, hash_of
 from tracker_raft.errors import P2PError
 from tracker_raft.support.system.cancel import Cancel
 

@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
+from peer.fleet.store.room import NoRoom
 from peer.gateways.oci.replies import Denied, QuotaSpent, Unlisted
 from peer.gateways.pull_through.blob import Blob, Refusal, WrongBytes
 from peer.gateways.pull_through.questions import Questions
-from peer.store.room import NoRoom
-from peer.transfer.origin.address import KeptAddress
-from peer.transfer.origin.files import Origin, OriginRefused
-from peer.transfer.origin.oci.client import Client
-from peer.transfer.origin.oci.manifests import BadManifest
-from peer.transfer.origin.session import NotAllowed
+from peer.origins.address import KeptAddress
+from peer.origins.files import Origin, OriginRefused
+from peer.origins.oci.client import Client
+from peer.origins.oci.manifests import BadManifest
+from peer.origins.session import NotAllowed
 from tracker_raft.errors import P2PError, Unavailable
 
 

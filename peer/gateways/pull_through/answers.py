@@ -14,7 +14,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 
-from peer.store.disk import Disk
+from peer.fleet.store.disk import Disk
 from tracker_raft.config import MIB
 
 BYTES_MAX: Final = 1024 * MIB

@@ -8,9 +8,9 @@ from dataclasses import field
 from typing import Final, NamedTuple, Protocol
 from urllib.parse import quote
 
-from peer.agent.serving import PRIVATE_MARK
-from peer.transfer.origin.address import KeptAddress
-from peer.transfer.origin.files import Origin, OriginChanged
+from peer.fleet.agent.serving import PRIVATE_MARK
+from peer.origins.address import KeptAddress
+from peer.origins.files import Origin, OriginChanged
 from tracker_raft.errors import P2PError
 from tracker_raft.support.structs import dataclass
 

@@ -13,17 +13,17 @@ from typing import Final, NoReturn
 
 from peer.files.destination import explained
 from peer.files.scan import Scanned
+from peer.fleet.store import ContentStore
+from peer.fleet.store.checked_file import DamagedFile, PublishedFile
 from peer.gateways.http.responses import OpenedFile
 from peer.gateways.pull_through.blob import Blob, WrongBytes, is_of_registry
 from peer.gateways.pull_through.fetch import FileFetch
 from peer.gateways.pull_through.meter import Meter
 from peer.gateways.pull_through.sent import SentPart
+from peer.origins.files import OriginError, OriginFile, TooSlow, read_all
 from peer.reading.file import VerifiedFile
 from peer.reading.sources import StoredSource
-from peer.store import ContentStore
-from peer.store.checked_file import DamagedFile, PublishedFile
 from peer.tasks import Cancel, interrupted_by, wait_for
-from peer.transfer.origin.files import OriginError, OriginFile, TooSlow, read_all
 from tracker_raft.errors import Damaged, LocalError, P2PError, Unavailable
 from tracker_raft.support.http.messages import Part
 

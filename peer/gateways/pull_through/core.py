@@ -12,15 +12,15 @@ from __future__ import annotations
 import stat
 from collections.abc import Callable
 
-from peer.agent.serving import StoreServing
 from peer.fetching.fetcher import Fetcher
 from peer.files.destination import explained
+from peer.fleet.agent.serving import StoreServing
+from peer.fleet.store import ContentStore, Upkeep
+from peer.fleet.store.reserve_watch import watch_reserve
 from peer.gateways.pull_through.answers import Answers
 from peer.gateways.pull_through.files import BlobFiles
 from peer.gateways.pull_through.meter import UseReports
 from peer.gateways.pull_through.opening import Opener
-from peer.store import ContentStore, Upkeep
-from peer.store.reserve_watch import watch_reserve
 from peer.tasks import Scope
 
 

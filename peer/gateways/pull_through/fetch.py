@@ -1,7 +1,7 @@
 """Fetches one blob into a store.
 
 A blob that hosts exchange is read *together*, with the swarm: it is bound by its hash, and fetched
-like any origin (:mod:`peer.transfer.origin`). If that fails for any reason but a refusal, the rest
+like any origin (:mod:`peer.origins`). If that fails for any reason but a refusal, the rest
 is read *alone*, straight from upstream. So trackers that are down, and peers that lie, cost bytes
 and time but fail no download.
 """
@@ -18,27 +18,27 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
-from peer.agent.drafts import adopt_draft, drop_draft
-from peer.agent.store_job import StoreJob
 from peer.content.manifest import Manifest, content_id
 from peer.content.pieces import HASH_BYTES, Span
 from peer.fetching.fetcher import Fetcher
 from peer.files.destination import explained, part_path
 from peer.files.scan import Scanned
+from peer.fleet.agent.drafts import adopt_draft, drop_draft
+from peer.fleet.agent.store_job import StoreJob
+from peer.fleet.store import ContentStore
 from peer.gateways.pull_through.blob import Blob, Key, WrongBytes, is_of_registry
 from peer.gateways.pull_through.meter import Meter
 from peer.gateways.pull_through.questions import Recent
 from peer.gateways.pull_through.sent import SentParts
+from peer.origins.draft import Draft, draft_of
+from peer.origins.files import OriginChanged, OriginFile, OriginRefused
+from peer.origins.given import GivenOrigin
+from peer.origins.whole import LoneReader, WrongDigest
 from peer.progress import Progress
-from peer.store import ContentStore
 from peer.tasks import Cancel, Scope, interrupted_by, wait_for
 from peer.trackers import Trackers
 from peer.transfer.download.downloader import Cancelled, Download, DownloadOptions
 from peer.transfer.download.request import FetchRequest
-from peer.transfer.origin.draft import Draft, draft_of
-from peer.transfer.origin.files import OriginChanged, OriginFile, OriginRefused
-from peer.transfer.origin.given import GivenOrigin
-from peer.transfer.origin.whole import LoneReader, WrongDigest
 from tracker_raft.client import OriginState
 from tracker_raft.client.features import if_supported
 from tracker_raft.errors import (
@@ -47,9 +47,9 @@ from tracker_raft.errors import (
     P2PError,
     Unavailable,
 )
+from tracker_raft.origins.protocol.hashed_files import hashed_name, version_of
+from tracker_raft.origins.protocol.operations import BindStream
 from tracker_raft.protocol.commands import Level
-from tracker_raft.protocol.hashed_files import hashed_name, version_of
-from tracker_raft.protocol.origins import BindStream
 
 LINGER_S: Final = 60.0
 """A fetch goes on for this long without a caller: clients come back after a time-out."""
@@ -75,7 +75,7 @@ def draft_for(key: Key) -> Manifest:
 
 
 class _FileOrigin:
-    """The :class:`~peer.transfer.origin.files.Origin` of a file whose size and hash are known."""
+    """The :class:`~peer.origins.files.Origin` of a file whose size and hash are known."""
 
     has_ranges = True
 

@@ -18,26 +18,26 @@ from pathlib import Path
 from typing import Final
 from weakref import WeakValueDictionary
 
-from peer.agent.serving import StoreServing
 from peer.content.manifest import content_id
 from peer.fetching.fetcher import Fetcher
 from peer.files.scan import Scanned
+from peer.fleet.agent.serving import StoreServing
+from peer.fleet.store import ContentStore
 from peer.gateways.pull_through.blob import Blob, Key, WrongBytes, is_of_registry, key_named
 from peer.gateways.pull_through.bodies import stored_file
 from peer.gateways.pull_through.fetch import LINGER_S, FileFetch, draft_for
 from peer.gateways.pull_through.meter import Meter
 from peer.gateways.pull_through.questions import Recent
 from peer.gateways.pull_through.sent import SentParts
-from peer.store import ContentStore
+from peer.origins.files import OriginError, OriginRefused
+from peer.origins.lingering import Lingering, ServedDraft
 from peer.tasks import Jobs, Scope, Slots, wait_for
 from peer.transfer.download.downloader import Cancelled
-from peer.transfer.origin.files import OriginError, OriginRefused
-from peer.transfer.origin.lingering import Lingering, ServedDraft
 from tracker_raft.client import OriginState
 from tracker_raft.config import MIB
 from tracker_raft.errors import NotFound, P2PError, Refused
+from tracker_raft.origins.protocol.hashed_files import hashed_name
 from tracker_raft.protocol.commands import Level
-from tracker_raft.protocol.hashed_files import hashed_name
 from tracker_raft.support.output.units import size
 
 LARGE_BYTES: Final = 64 * MIB

@@ -15,7 +15,12 @@ from peer.trackers import Trackers, native
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.transport.outages import reporting_outages
 from tracker_raft.errors import P2PError
-from tracker_raft.protocol.mirror_use import COUNTS_MAX, REPORTED_S, SOURCE_BYTES_MAX, ReportMirror
+from tracker_raft.origins.protocol.mirror_use import (
+    COUNTS_MAX,
+    REPORTED_S,
+    SOURCE_BYTES_MAX,
+    ReportMirror,
+)
 
 REPORT_S: Final = 10.0
 ASK_S: Final = 1.0

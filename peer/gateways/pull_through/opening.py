@@ -9,6 +9,7 @@ from contextlib import ExitStack, closing, suppress
 from functools import partial
 from typing import Final
 
+from peer.fleet.store.room import NoRoom
 from peer.gateways.http.responses import OpenedFile, Unread
 from peer.gateways.pull_through import questions
 from peer.gateways.pull_through.blob import Blob, WrongBytes, is_of_registry
@@ -16,9 +17,8 @@ from peer.gateways.pull_through.bodies import ArrivingBody, PassedBody, read_ups
 from peer.gateways.pull_through.fetch import FileFetch
 from peer.gateways.pull_through.files import LARGE_BYTES, BlobFiles
 from peer.gateways.pull_through.unstored import OrUnstored
-from peer.store.room import NoRoom
+from peer.origins.checking import new_hashes
 from peer.tasks import Cancel, Scope, interrupted_by, wait_for
-from peer.transfer.origin.checking import new_hashes
 from tracker_raft.config import MIB
 from tracker_raft.errors import BadRequest, P2PError, Unavailable
 from tracker_raft.support.http.messages import Request, part_of

@@ -1,7 +1,8 @@
 """Keeps the repositories and images that are placed on this host (``hf://``, ``oci://``).
 
-Such a placement has a name that is never published (:mod:`tracker_raft.protocol.placed_repos`).
-Each agent asks upstream itself, and holds the files in its store, where callers find them.
+Such a placement has a name that is never published
+(:mod:`tracker_raft.origins.protocol.placed_repos`). Each agent asks upstream itself, and holds the
+files in its store, where callers find them.
 """
 
 from __future__ import annotations
@@ -12,20 +13,20 @@ from contextlib import ExitStack, suppress
 from functools import partial
 from typing import Final, NamedTuple
 
-from peer.agent.placed_jobs import OnProgress, PlacedJobs
-from peer.agent.reports import failure_report
-from peer.agent.wakeups import Wakeups
+from peer.fleet.agent.placed_jobs import OnProgress, PlacedJobs
+from peer.fleet.agent.reports import failure_report
+from peer.fleet.agent.wakeups import Wakeups
+from peer.fleet.store import ContentStore
+from peer.fleet.store.refusal import NoRoom
 from peer.gateways.pull_through.blob import Blob
 from peer.gateways.pull_through.fetch import FileFetch
 from peer.gateways.pull_through.files import BlobFiles
-from peer.store import ContentStore
-from peer.store.refusal import NoRoom
 from peer.tasks import Cancel, Scope, wait_for
 from peer.transfer.download.downloader import Cancelled
 from tracker_raft.errors import P2PError
-from tracker_raft.protocol.agents import AgentReport
-from tracker_raft.protocol.failure_codes import FailureCode
-from tracker_raft.protocol.placed_repos import (
+from tracker_raft.fleet.protocol.agents import AgentReport
+from tracker_raft.fleet.protocol.failure_codes import FailureCode
+from tracker_raft.origins.protocol.placed_repos import (
     is_image,
     mark_of,
     no_mirror_for,
@@ -53,8 +54,9 @@ class BlobLister(NamedTuple):
 class Preheat:
     """Fetches and keeps the Hub repositories and images that are placed on this host.
 
-    It implements :class:`~peer.agent.interfaces.Origins` until ``scope`` closes; the fetched files
-    then stay protected. ``hub`` or ``images`` is None if that mirror is off. Any thread may use it.
+    It implements :class:`~peer.fleet.agent.interfaces.Origins` until ``scope`` closes; the fetched
+    files then stay protected. ``hub`` or ``images`` is None if that mirror is off. Any thread may
+    use it.
     """
 
     def __init__(

@@ -15,8 +15,8 @@ from typing import Any, Final
 
 from peer.gateways.pull_through.answers import Answers
 from peer.gateways.pull_through.blob import Refusal
+from peer.origins.files import WAIT_MAX_S
 from peer.tasks import Job, Jobs, Scope, interrupted_by, result_of, wait_for
-from peer.transfer.origin.files import WAIT_MAX_S
 from tracker_raft.errors import P2PError, Unavailable
 
 PATIENCE_S: Final = 3.0

@@ -16,7 +16,7 @@ from typing import Final, NamedTuple
 
 from peer.files.destination import explained
 from peer.files.scan import Scanned
-from peer.store.disk import Disk
+from peer.fleet.store.disk import Disk
 
 _ROW: Final = struct.Struct(">QI32s")
 

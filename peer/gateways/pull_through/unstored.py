@@ -5,9 +5,9 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable
 
+from peer.fleet.store.room import NoRoom
 from peer.gateways.http.responses import OpenedFile
 from peer.gateways.pull_through.bodies import RESERVE_BYTES
-from peer.store.room import NoRoom
 from tracker_raft.errors import Damaged
 from tracker_raft.support.http.messages import Part
 

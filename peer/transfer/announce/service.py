@@ -19,6 +19,7 @@ from peer.content.ranges import Ranges
 from peer.files.open_files import OpenFiles
 from peer.files.scan import Scanned
 from peer.files.shared_files import Content, MovingFiles, SharedFiles
+from peer.fleet.delta.host_store import HostStore
 from peer.limits import PeerLimits
 from peer.tasks import Scope, interrupted_by
 from peer.trackers import Trackers
@@ -30,7 +31,6 @@ from peer.transfer.announce.place import ListenAddress, local_address
 from peer.transfer.announce.some_files import SomeFiles
 from peer.transfer.announce.tracker_location import TrackerLocation
 from peer.transfer.announce.trackers import may_read
-from peer.transfer.delta.host_store import HostStore
 from peer.transfer.protocol.tls import PeerTls
 from peer.transfer.upload.seeder import Seeder
 from tracker_raft.config import Address, is_loopback

@@ -11,8 +11,7 @@
 requests of one connection. :mod:`.trend` says where outlines can be left out. Both sides
 work in :mod:`.buffers`.
 
-:mod:`.base` reads the files of a base. A seeder finds a base that it does not serve through
-:mod:`.host_store`, which looks among the :mod:`.pushed_files` and in the agent's store.
+:mod:`.base` reads the files of a base.
 
 The libraries for chunking, XOR and compression are imported at their first use.
 """

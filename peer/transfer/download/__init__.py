@@ -5,7 +5,7 @@ wanted pieces of one content. It borrows each *connection* from the *pool*, whic
 if none is idle. A thread receives the pieces and has :meth:`peer.files.store.PieceFiles.put` verify
 and write them. A *neighbour* is another fetch of the same content on this machine.
 
-This package does not import :mod:`peer.transfer.origin`. A download gets the pieces of an origin
+This package does not import :mod:`peer.origins`. A download gets the pieces of an origin
 through a :class:`.interfaces.PieceSource` or a :class:`.downloader.FallbackSource`.
 
 * :mod:`.request` describes what a caller asks for.

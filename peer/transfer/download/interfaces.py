@@ -46,7 +46,7 @@ class TrackerView:
 
 class PieceSource(Protocol):
     """Brings pieces of a content from elsewhere while peers exchange them, and learns their hashes
-    (:mod:`peer.transfer.origin`)."""
+    (:mod:`peer.origins`)."""
 
     @property
     def works(self) -> bool:

@@ -17,7 +17,7 @@ Rules, each tested under its name (``tests/unit/peer/transfer/swarm/test_brain.p
 * **manifest first**: one peer is asked for the manifest. The next one is asked if that fails, or
   takes longer than ``manifest_wait_s``.
 * **withheld**: pieces without a known hash are not requested, though they are wanted. There are
-  some while a content is still being read at its origin (:mod:`peer.transfer.origin`).
+  some while a content is still being read at its origin (:mod:`peer.origins`).
 * **once**: no piece is requested while another request for it is outstanding, nor after it is
   verified. The two exceptions below are counted.
 * **stealing**: an idle peer takes over what another one would deliver later by

@@ -23,8 +23,8 @@ from waiting import LIMIT_S
 from peer import Cancelled, Peer
 from peer.async_peer import AsyncPeer
 from peer.fetching import work
-from peer.fetching.agent_file import AgentFile
 from peer.files import scan
+from peer.fleet.fetching.agent_file import AgentFile
 from peer.transfer.download.arriving import ArrivingFile
 from tracker_raft import Cluster, NotFound, testing
 from tracker_raft.client.transport.requester import Requester

@@ -18,17 +18,17 @@ from registries import Registry
 
 import peer
 import tracker_raft
-from peer.agent.switching import Name
 from peer.api import PeerSettings
+from peer.fleet.agent.switching import Name
 from peer.transfer.protocol.messages import Invited, ShowTicket
 from tracker_raft import Address, BadRequest, Cluster, Reply, TrackerClient, testing
 from tracker_raft.client.calls.invitations import Invitation
+from tracker_raft.fleet.switch_settings import NameCommand
 from tracker_raft.identity.authority import Authority
 from tracker_raft.identity.join_line import JoinLine
 from tracker_raft.identity.tickets import _Own
 from tracker_raft.protocol.commands import BindOrigin, Invite
 from tracker_raft.server.owners import User
-from tracker_raft.settings.switches import NameCommand
 from tracker_raft.support.http.messages import Request, Response
 from tracker_raft.support.member_groups import members_of
 

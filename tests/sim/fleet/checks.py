@@ -5,8 +5,8 @@ from __future__ import annotations
 import os
 from collections import defaultdict
 
-from peer.agent.heartbeat import LEASE_S
-from peer.store.local.bindings import Bindings
+from peer.fleet.agent.heartbeat import LEASE_S
+from peer.fleet.store.local.bindings import Bindings
 from tests.sim.fleet.host import CLUSTER
 from tests.sim.fleet.promises import Promise, require
 from tests.sim.fleet.versions import read, read_tree

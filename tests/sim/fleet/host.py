@@ -8,13 +8,13 @@ from contextlib import suppress
 
 from faulty_disk import FaultyDisk, PowerCut
 
-from peer.agent.core import AgentCore
-from peer.agent.guard import TrackerGuard
-from peer.agent.paths import PlacedPaths
-from peer.store import ContentStore
-from peer.store.files import file_key
-from peer.store.local.links import VERSIONS, link_of
-from peer.store.upkeep import Upkeep
+from peer.fleet.agent.core import AgentCore
+from peer.fleet.agent.guard import TrackerGuard
+from peer.fleet.agent.paths import PlacedPaths
+from peer.fleet.store import ContentStore
+from peer.fleet.store.files import file_key
+from peer.fleet.store.local.links import VERSIONS, link_of
+from peer.fleet.store.upkeep import Upkeep
 from peer.tasks import Scope
 from tests.sim.fleet.origins import OriginReader
 from tests.sim.fleet.promises import Promise, require

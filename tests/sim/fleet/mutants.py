@@ -8,31 +8,31 @@ from contextlib import contextmanager, suppress
 from itertools import count
 from typing import NamedTuple
 
-from peer.agent.copy_reports import CopyReports
-from peer.agent.guard import TrackerGuard
-from peer.agent.heartbeat import Heartbeat
-from peer.agent.reconciler import Reconciler
-from peer.cli import store as store_commands
 from peer.files.destination import explained
-from peer.store import ContentStore, room
-from peer.store.disk import Disk
-from peer.store.layout import StoreLayout
-from peer.store.local.bindings import Bindings
-from peer.store.local.links import Links
-from peer.store.local.versions import VersionPaths
+from peer.fleet.agent.copy_reports import CopyReports
+from peer.fleet.agent.guard import TrackerGuard
+from peer.fleet.agent.heartbeat import Heartbeat
+from peer.fleet.agent.reconciler import Reconciler
+from peer.fleet.cli import store as store_commands
+from peer.fleet.store import ContentStore, room
+from peer.fleet.store.disk import Disk
+from peer.fleet.store.layout import StoreLayout
+from peer.fleet.store.local.bindings import Bindings
+from peer.fleet.store.local.links import Links
+from peer.fleet.store.local.versions import VersionPaths
 from peer.transfer.announce.lease import PeerLease
 from tests.sim.fleet import stories, sweep
 from tests.sim.fleet.promises import Broken, Promise
 from tests.sim.fleet.world import Fleet
 from tracker_raft.errors import P2PError
-from tracker_raft.machine.placement.copies import eviction
-from tracker_raft.machine.placement.copies.choice import Choice
-from tracker_raft.machine.placement.copies.conditions import Failures
-from tracker_raft.machine.placement.copies.demands import DemandTable
-from tracker_raft.machine.placement.copies.passes import Passes
-from tracker_raft.machine.placement.copies.pressure import Pressure
-from tracker_raft.machine.placement.copies.table import CopyTable
-from tracker_raft.machine.placement.rollouts.progress import AgentProgress
+from tracker_raft.fleet.machine.copies import eviction
+from tracker_raft.fleet.machine.copies.choice import Choice
+from tracker_raft.fleet.machine.copies.conditions import Failures
+from tracker_raft.fleet.machine.copies.demands import DemandTable
+from tracker_raft.fleet.machine.copies.passes import Passes
+from tracker_raft.fleet.machine.copies.pressure import Pressure
+from tracker_raft.fleet.machine.copies.table import CopyTable
+from tracker_raft.fleet.machine.rollouts.progress import AgentProgress
 
 
 class Mutant(NamedTuple):

@@ -12,18 +12,18 @@ from dataclasses import replace
 from types import SimpleNamespace
 from unittest.mock import patch
 
-from peer.agent import bound
-from peer.agent.drafts import adopt_draft, drop_draft
 from peer.content.manifest import content_id
 from peer.files.destination import explained
 from peer.files.store import PieceFiles
+from peer.fleet.agent import bound
+from peer.fleet.agent.drafts import adopt_draft, drop_draft
 from peer.gateways.hub.preheat import placed_repositories
 from peer.gateways.pull_through.preheat import Preheat
+from peer.origins.fetching import Read
+from peer.origins.files import OriginError
 from peer.progress import Fetched
 from peer.tasks import waiting
 from peer.transfer.download.downloader import Cancelled
-from peer.transfer.origin.fetching import Read
-from peer.transfer.origin.files import OriginError
 from tests.sim.fleet.turns import wait_until
 from tests.sim.fleet.versions import PIECE, SIZE
 from tracker_raft.errors import NotFound, P2PError, Refused

@@ -5,19 +5,19 @@ from __future__ import annotations
 import math
 from unittest.mock import patch
 
-from peer.pushing import decisions, restarts, run, staged
-from peer.pushing.staged import Transaction
-from peer.pushing.unstaged import Unstaged
+from peer.fleet.pushing import decisions, restarts, run, staged
+from peer.fleet.pushing.staged import Transaction
+from peer.fleet.pushing.unstaged import Unstaged
 from tests.sim.fleet import push_stories as stories
 from tests.sim.fleet.mutants import Mutant, returns
 from tests.sim.fleet.promises import Promise
 from tests.sim.fleet.pushes import PushFleet
 from tracker_raft.errors import OutcomeUnknown
-from tracker_raft.machine import pushes
+from tracker_raft.fleet.machine import pushes
+from tracker_raft.fleet.machine.copies.hosts_for import HostsFor
+from tracker_raft.fleet.machine.copies.table import CopyTable
+from tracker_raft.fleet.machine.pushes import PushTable
 from tracker_raft.machine.names.registry import Registry
-from tracker_raft.machine.placement.copies.hosts_for import HostsFor
-from tracker_raft.machine.placement.copies.table import CopyTable
-from tracker_raft.machine.pushes import PushTable
 
 
 def publishes_first(real, push, version):

@@ -7,9 +7,9 @@ from itertools import count
 from random import Random
 from unittest.mock import patch
 
-from peer.pushing import run
-from peer.pushing.decisions import MORE_HOSTS
-from peer.pushing.restarts import RESTART_S
+from peer.fleet.pushing import run
+from peer.fleet.pushing.decisions import MORE_HOSTS
+from peer.fleet.pushing.restarts import RESTART_S
 from tests.sim.fleet.promises import Promise, require
 from tests.sim.fleet.push_checks import BARE, NAME
 from tests.sim.fleet.pushes import FAULTS, LEASE_S

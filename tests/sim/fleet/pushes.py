@@ -12,8 +12,8 @@ from unittest.mock import patch
 
 from faulty_disk import PowerCut
 
-from peer.pushing import run
-from peer.pushing.request import PushRequest
+from peer.fleet.pushing import run
+from peer.fleet.pushing.request import PushRequest
 from tests.sim.fleet.promises import Promise, require
 from tests.sim.fleet.push_checks import NAME, PushChecks
 from tests.sim.fleet.trackers import FAILURES, Client

@@ -11,8 +11,8 @@ from collections import defaultdict
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 
-from peer.agent.heartbeat import LEASE_S
-from peer.store.local.link_history import LinkHistory
+from peer.fleet.agent.heartbeat import LEASE_S
+from peer.fleet.store.local.link_history import LinkHistory
 from tests.sim.fleet.checks import Checks
 from tests.sim.fleet.host import CLUSTER
 from tests.sim.fleet.promises import Promise, require

@@ -2,22 +2,22 @@
 
 from __future__ import annotations
 
-from peer.agent import assignments, courses, switch_steps, switches, switching
-from peer.agent.paths import PlacedPaths
-from peer.agent.switch_steps import SwitchSteps
-from peer.support.lagging import Course
+from peer.fleet.agent import assignments, courses, switch_steps, switches, switching
+from peer.fleet.agent.paths import PlacedPaths
+from peer.fleet.agent.switch_steps import SwitchSteps
+from peer.fleet.lagging import Course
 from tests.sim.fleet import rollout_stories as stories
 from tests.sim.fleet.mutants import Mutant, returns
 from tests.sim.fleet.promises import Promise
 from tests.sim.fleet.rollout_fleet import RolloutFleet
-from tracker_raft.machine.placement.rollouts import review, transitions
-from tracker_raft.machine.placement.rollouts.cluster import Rollouts
-from tracker_raft.machine.placement.rollouts.members import Members
-from tracker_raft.machine.placement.rollouts.replies import RolloutReplies
-from tracker_raft.machine.placement.rollouts.review import Review
-from tracker_raft.machine.placement.rollouts.rollout import Rollout
-from tracker_raft.machine.placement.rollouts.rows import IDLE
-from tracker_raft.machine.placement.rollouts.table import RolloutTable
+from tracker_raft.fleet.machine.rollouts import review, transitions
+from tracker_raft.fleet.machine.rollouts.cluster import Rollouts
+from tracker_raft.fleet.machine.rollouts.members import Members
+from tracker_raft.fleet.machine.rollouts.replies import RolloutReplies
+from tracker_raft.fleet.machine.rollouts.review import Review
+from tracker_raft.fleet.machine.rollouts.rollout import Rollout
+from tracker_raft.fleet.machine.rollouts.rows import IDLE
+from tracker_raft.fleet.machine.rollouts.table import RolloutTable
 
 
 def only_turns_count(real, rollout):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import errno
 
-from peer.agent.heartbeat import LEASE_S
+from peer.fleet.agent.heartbeat import LEASE_S
 from tests.sim.fleet.promises import Promise, require
 from tests.sim.fleet.rollout_checks import NAME, NOTICE_S
 from tests.sim.fleet.servers import CRASHES, FAILS, HANGS, KILLS, KILLS_AGENT

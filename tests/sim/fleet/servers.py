@@ -8,7 +8,7 @@ from collections import deque
 from contextlib import suppress
 from dataclasses import dataclass
 
-from peer.agent.switch_commands import Switch
+from peer.fleet.agent.switch_commands import Switch
 from peer.tasks.scope import Closing
 from tests.sim.fleet.host import Host
 from tests.sim.fleet.promises import Broken, Promise
@@ -45,7 +45,8 @@ class Run:
 
 
 class Server:
-    """The :class:`~peer.agent.switch_commands.SwitchCommands` of a host: one command for all names.
+    """The :class:`~peer.fleet.agent.switch_commands.SwitchCommands` of a host: one command for all
+    names.
 
     Like the real runner it starts one run at a time, and ends a run with its agent.
     """

@@ -9,8 +9,8 @@ from unittest.mock import patch
 from click.testing import CliRunner
 from faulty_disk import SYNC
 
-from peer.cli import store as store_commands
-from peer.store.local.versions import VersionPaths
+from peer.fleet.cli import store as store_commands
+from peer.fleet.store.local.versions import VersionPaths
 from tests.sim.fleet.origins import AWAY
 from tests.sim.fleet.promises import Promise, require
 from tests.sim.fleet.versions import LARGE, read_tree

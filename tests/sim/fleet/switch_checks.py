@@ -10,11 +10,11 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from peer.agent.heartbeat import LEASE_S
+from peer.fleet.agent.heartbeat import LEASE_S
 from tests.sim.fleet.checks import Checks
 from tests.sim.fleet.promises import Promise, require
 from tests.sim.fleet.versions import read_tree
-from tracker_raft.client.calls.turns import turn_of
+from tracker_raft.fleet.client.calls.turns import turn_of
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.commands import TurnStep
 

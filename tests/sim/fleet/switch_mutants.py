@@ -4,18 +4,18 @@ from __future__ import annotations
 
 from contextlib import suppress
 
-from peer.agent import switch_steps, switches
-from peer.agent.switch_steps import SwitchSteps
-from peer.agent.switches import Switches
-from peer.agent.switching import Step
-from peer.store.local.journal import Journal, Phase
+from peer.fleet.agent import switch_steps, switches
+from peer.fleet.agent.switch_steps import SwitchSteps
+from peer.fleet.agent.switches import Switches
+from peer.fleet.agent.switching import Step
+from peer.fleet.store.local.journal import Journal, Phase
 from tests.sim.fleet import switch_stories as stories
 from tests.sim.fleet.mutants import Mutant, returns
 from tests.sim.fleet.promises import Promise
 from tests.sim.fleet.servers import SwitchFleet
 from tracker_raft.errors import LocalError
-from tracker_raft.machine.legacy.rollouts5.rows import Line, TurnRow
-from tracker_raft.machine.legacy.rollouts5.turns import TurnTable
+from tracker_raft.fleet.machine.legacy.rollouts5.rows import Line, TurnRow
+from tracker_raft.fleet.machine.legacy.rollouts5.turns import TurnTable
 
 
 def one_place_more(real, line, pace, limit, rank):

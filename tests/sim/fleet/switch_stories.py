@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import errno
 
-from peer.agent.heartbeat import LEASE_S
+from peer.fleet.agent.heartbeat import LEASE_S
 from tests.sim.fleet.promises import Promise, require
 from tests.sim.fleet.servers import FAILS, HANGS
 from tests.sim.fleet.stories import SOON_S

@@ -1,4 +1,5 @@
-"""The one modelled part of a host: how pieces move (:class:`peer.agent.interfaces.Transfers`).
+"""The one modelled part of a host: how pieces move
+(:class:`peer.fleet.agent.interfaces.Transfers`).
 
 A fetch asks the swarm table, and gets a piece only from a listed host that serves it, as that
 host's file has it. The lease and the files of a fetch are the real ones.

@@ -14,7 +14,7 @@ from tests.sim.fleet.promises import Promise, require
 from tests.sim.fleet.trackers import Client, Trackers
 from tests.sim.fleet.versions import PIECE, version
 from tracker_raft.errors import NotFound
-from tracker_raft.protocol.placed_repos import BOUND_TO, SCHEME, repo_name
+from tracker_raft.origins.protocol.placed_repos import BOUND_TO, SCHEME, repo_name
 
 PUBLISHER = "publisher"
 STEP_MIN_S, STEP_MAX_S = 0.5, 5.0

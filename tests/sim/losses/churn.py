@@ -14,10 +14,10 @@ from pathlib import Path
 
 from in_memory import MEMORY
 
-from peer.agent.crash_loops import YOUNG_S
-from peer.agent.worker import AWAY_S
+from peer.fleet.agent.crash_loops import YOUNG_S
+from peer.fleet.agent.worker import AWAY_S
 from tests.sim.losses.workers import BAD, REFERENCE, Process, ServerHost, ServerWorld, require
-from tracker_raft.client.verdict import Status
+from tracker_raft.fleet.client.verdict import Status
 
 HOSTS_MAX = 5
 

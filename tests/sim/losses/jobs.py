@@ -6,8 +6,8 @@ from types import SimpleNamespace
 
 from faulty_disk import PowerCut
 
-from peer.pushing.request import NOTHING, PushRequest
-from peer.pushing.run import Push
+from peer.fleet.pushing.request import NOTHING, PushRequest
+from peer.fleet.pushing.run import Push
 from tests.sim.fleet.trackers import Client
 from tests.sim.fleet.turns import Turns, wait_until
 from tracker_raft.client.transport.deadline import Deadline

@@ -11,8 +11,8 @@ from pathlib import Path
 
 from in_memory import MEMORY
 
-from peer.pushing import NotRolledOut
-from peer.pushing.request import NOTHING
+from peer.fleet.pushing import NotRolledOut
+from peer.fleet.pushing.request import NOTHING
 from tests.sim.losses.due import Blocked, Due, Run, references
 from tests.sim.losses.world import BROKEN, World
 from tracker_raft.errors import Conflict, NotFound

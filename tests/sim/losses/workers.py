@@ -1,8 +1,8 @@
 """Draws what the workers of Python servers do during releases, and checks what ``rollout`` says.
 
-The agents, their :class:`~peer.agent.workers.Workers`, the followers' plan and the trackers are
-real. A process is modelled: its connection is a call, and its ``load`` takes time as its version
-says.
+The agents, their :class:`~peer.fleet.agent.workers.Workers`, the followers' plan and the trackers
+are real. A process is modelled: its connection is a call, and its ``load`` takes time as its
+version says.
 """
 
 import tempfile
@@ -16,19 +16,19 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, rule
 from in_memory import MEMORY
 
-from peer.agent.switch_commands import NO_SERVER
-from peer.agent.worker import AWAY_S, Worker
-from peer.agent.workers import Workers
-from peer.following.loading import FIRST_ORDER_S
-from peer.following.plan import Action, Proof, Seen, next_step, version_of
+from peer.fleet.agent.switch_commands import NO_SERVER
+from peer.fleet.agent.worker import AWAY_S, Worker
+from peer.fleet.agent.workers import Workers
+from peer.fleet.following.loading import FIRST_ORDER_S
+from peer.fleet.following.plan import Action, Proof, Seen, next_step, version_of
 from tests.sim.fleet.host import Host
 from tests.sim.fleet.turns import wait_until
 from tests.sim.losses.commands import ANY, of, pick
 from tests.sim.losses.world import Server, World
-from tracker_raft.client.rollout_wait import Wait
 from tracker_raft.errors import Conflict, NotFound
-from tracker_raft.protocol.placements import RolloutState
-from tracker_raft.protocol.releases import ReleaseState
+from tracker_raft.fleet.client.rollout_wait import Wait
+from tracker_raft.fleet.protocol.placements import RolloutState
+from tracker_raft.fleet.protocol.releases import ReleaseState
 from tracker_raft.versions import NEWEST
 
 REFERENCE = "m@stable"

@@ -6,13 +6,13 @@ from itertools import count
 from types import SimpleNamespace
 from unittest.mock import patch
 
-from peer.agent.dropped import DroppedVersions
 from peer.content.manifest import content_id
 from peer.files.scan import scan
-from peer.pushing import run
-from peer.store import arrivals
-from peer.store.files import file_key
-from peer.store.lending import Loans
+from peer.fleet.agent.dropped import DroppedVersions
+from peer.fleet.pushing import run
+from peer.fleet.store import arrivals
+from peer.fleet.store.files import file_key
+from peer.fleet.store.lending import Loans
 from tests.sim.fleet.host import Host
 from tests.sim.fleet.trackers import Trackers
 from tests.sim.fleet.turns import wait_until

@@ -3,7 +3,7 @@
 import sys
 from types import ModuleType
 
-from peer.following.programs import program_of
+from peer.fleet.following.programs import program_of
 
 
 def test_a_spawned_worker_has_the_name_of_its_server(monkeypatch):

@@ -7,14 +7,12 @@ In the order to read it:
   :mod:`https`: the certificate of the port
 * :mod:`metrics`: the table behind ``/metrics``
 * :mod:`health`: ``/livez`` and ``/readyz``. Pure
-* :mod:`stats`: ``/stats``, one document with all that the live page needs; :mod:`fleet_stats`:
-  the part of it that readers and publishers get
+* :mod:`stats`: ``/stats``, one document with all that the live page needs
 * :mod:`members`: what trackers report to each other once a second. Pure
-* :mod:`swarms`: which swarms are busy, and who lacks which version; :mod:`hosts`: the same of hosts
-  that should have it; :mod:`rollout_row`: one placed reference, with its verdict; :mod:`unseeded`:
+* :mod:`swarms`: which swarms are busy, and who lacks which version; :mod:`unseeded`:
   names that no peer has whole
-* :mod:`events`, :mod:`rollout_events`, :mod:`actions`: what happened lately, and who did what. Pure
-* :mod:`warnings`, :mod:`fleet`: what that means for trackers and for rollouts. Pure
+* :mod:`events`, :mod:`actions`: what happened lately, and who did what. Pure
+* :mod:`warnings`: what that means for the trackers. Pure
 * :mod:`verdict`: which of it is the headline; :mod:`words`: counts and lists. Pure
 
 Nothing here changes the cluster, and nothing here may end a tracker or hold up its event loop:

@@ -9,10 +9,10 @@ from collections.abc import Callable, Mapping
 from datetime import datetime
 from typing import Any, Final
 
-from tracker_raft.admin.monitoring.hosts import HostCounts
 from tracker_raft.admin.monitoring.members import MemberReport, MemberReports
 from tracker_raft.admin.monitoring.source import TrackerParts
 from tracker_raft.admin.monitoring.unseeded import UnseededNames
+from tracker_raft.fleet.monitoring.hosts import HostCounts
 from tracker_raft.raft.election.leader_changes import Reason
 from tracker_raft.raft.status import ReplicaStatus
 from tracker_raft.support.histogram import Histogram

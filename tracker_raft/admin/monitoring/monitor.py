@@ -13,14 +13,14 @@ import socket
 import ssl
 from typing import TYPE_CHECKING
 
-from tracker_raft.admin.monitoring.fleet_stats import FleetStats
-from tracker_raft.admin.monitoring.hosts import PlacedHosts
 from tracker_raft.admin.monitoring.https import load_given
 from tracker_raft.admin.monitoring.members import MemberReports
 from tracker_raft.admin.monitoring.source import TrackerParts
 from tracker_raft.admin.monitoring.stats import Measured, Stats
 from tracker_raft.config import Address, HttpConfig
 from tracker_raft.errors import LocalError
+from tracker_raft.fleet.monitoring.hosts import PlacedHosts
+from tracker_raft.fleet.monitoring.stats import FleetStats
 from tracker_raft.protocol.access import Actor
 from tracker_raft.protocol.wire import Message
 from tracker_raft.support.histogram import Histogram

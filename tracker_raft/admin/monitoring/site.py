@@ -29,13 +29,13 @@ from typing import Final
 from weakref import WeakKeyDictionary, WeakValueDictionary
 
 from tracker_raft.admin.monitoring import health, metrics, page_links
-from tracker_raft.admin.monitoring.fleet_stats import FleetStats
 from tracker_raft.admin.monitoring.https import Https
 from tracker_raft.admin.monitoring.page_links import Caller, PageLinks
 from tracker_raft.admin.monitoring.source import TrackerParts
 from tracker_raft.admin.monitoring.stats import Measured
 from tracker_raft.config import is_loopback
 from tracker_raft.errors import Forbidden, P2PError
+from tracker_raft.fleet.monitoring.stats import FleetStats
 from tracker_raft.identity.principal import AccessRole, Principal
 from tracker_raft.protocol.access import Actor
 from tracker_raft.protocol.commands import Level

@@ -12,15 +12,16 @@ from collections.abc import Sequence
 from dataclasses import asdict, field
 from typing import Any, Final
 
-from tracker_raft.admin.monitoring import fleet, warnings
+from tracker_raft.admin.monitoring import warnings
 from tracker_raft.admin.monitoring.actions import described
-from tracker_raft.admin.monitoring.hosts import PlacedHosts
 from tracker_raft.admin.monitoring.members import MemberReport, MemberReports
-from tracker_raft.admin.monitoring.rollout_events import RolloutEvents
 from tracker_raft.admin.monitoring.source import TrackerParts
 from tracker_raft.admin.monitoring.swarms import SLICE_S, BusySwarms
 from tracker_raft.admin.monitoring.unseeded import UnseededNames
 from tracker_raft.admin.monitoring.verdict import judge
+from tracker_raft.fleet.monitoring import summary as fleet
+from tracker_raft.fleet.monitoring.hosts import PlacedHosts
+from tracker_raft.fleet.monitoring.rollout_events import RolloutEvents
 from tracker_raft.machine import TrackerMachine
 from tracker_raft.machine.access.namespaces import View
 from tracker_raft.machine.names.history import unpack

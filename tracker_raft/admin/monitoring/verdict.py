@@ -10,9 +10,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from tracker_raft.admin.monitoring.fleet import Fleet, Headline
 from tracker_raft.admin.monitoring.warnings import ClusterWarning
 from tracker_raft.admin.monitoring.words import counted, listed
+from tracker_raft.fleet.monitoring.summary import Fleet, Headline
 from tracker_raft.support.output.severity import Severity
 
 WORST_FIRST: Final = (Severity.PROBLEM, Severity.WARNING, Severity.OK)

@@ -16,8 +16,8 @@ from tracker_raft.cli.common import CLUSTER_MEANT
 from tracker_raft.cli.selection import cluster_meant, data_dir_meant, elsewhere
 from tracker_raft.cli.tab.segments import PAGE, next_segments, segment_of
 from tracker_raft.errors import P2PError
+from tracker_raft.origins.protocol.placed_repos import is_repo
 from tracker_raft.protocol import commands
-from tracker_raft.protocol.placed_repos import is_repo
 
 ASK_S: Final = 1.0
 """The time for all requests of one completion. The user's shell waits meanwhile."""

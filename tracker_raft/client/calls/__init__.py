@@ -1,13 +1,8 @@
 """Offers the operations as methods of the client, with one module for each subject.
 
 * Names: :mod:`.publishing` publishes files, :mod:`.retention` handles versions and tags, and
-  :mod:`.watch` follows their changes. :mod:`.staging` has the steps of a push, and :mod:`.origins`
-  binds names to URLs.
-* Hosts: :mod:`.placements` says what they should have, and :mod:`.copies` what they hold.
-  :mod:`.invitations` reaches a peer behind a router.
-* Rollouts: :mod:`.turns` asks for the permission to switch, :mod:`.waiting` waits until the hosts
-  run a version, and :mod:`.steering` skips a host or goes back. :mod:`.releases` reads their
-  history.
+  :mod:`.watch` follows their changes.
+* Peers: :mod:`.invitations` reaches a peer behind a router.
 * Rights: :mod:`.access` and :mod:`.users` admit and revoke keys and people. :mod:`.namespaces` and
   :mod:`.publishers` say who may write which names.
 * The cluster: :mod:`.membership` changes its members, and :mod:`.leadership` its leader.

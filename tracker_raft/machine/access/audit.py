@@ -22,12 +22,12 @@ from typing import Any, Final, NamedTuple
 import msgpack
 
 from tracker_raft.config import MachineLimits
+from tracker_raft.fleet.protocol.agents import LABELS_CHARS_MAX
 from tracker_raft.machine.part import StatePart
 from tracker_raft.machine.snapshot import row_checks
 from tracker_raft.machine.snapshot.digest import Digest
 from tracker_raft.machine.snapshot.table import Row, Table, all_rows
 from tracker_raft.protocol.access import KEY_CHARS_MIN, Actor, check_actor
-from tracker_raft.protocol.agents import LABELS_CHARS_MAX
 from tracker_raft.protocol.audit import Audit, NoteAction, check_note_id
 from tracker_raft.protocol.changes import Place
 from tracker_raft.protocol.commands import (

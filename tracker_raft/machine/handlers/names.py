@@ -1,9 +1,9 @@
 """Handles the operations on names, versions, tags and the retention policy. Pure."""
 
 from tracker_raft.errors import Conflict, NotFound
+from tracker_raft.fleet.machine.rooms import rooms_for
 from tracker_raft.machine.handlers.dispatch import Call, handler
 from tracker_raft.machine.names.record import VersionHistory
-from tracker_raft.machine.placement.rooms import rooms_for
 from tracker_raft.machine.tables import Tables
 from tracker_raft.protocol import commands as ops
 from tracker_raft.protocol.operation import Reply

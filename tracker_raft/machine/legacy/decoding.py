@@ -9,11 +9,11 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
-from tracker_raft.protocol.agents import refuse_wide_labels
+from tracker_raft.fleet.protocol.agents import refuse_wide_labels
+from tracker_raft.fleet.protocol.releases import RELEASE_FIELDS
 from tracker_raft.protocol.commands import Operation, too_early
 from tracker_raft.protocol.files import UNDO_FIELDS
 from tracker_raft.protocol.meta import META_FIELDS
-from tracker_raft.protocol.releases import RELEASE_FIELDS
 from tracker_raft.protocol.wide_tags import refuse_logged_tags
 from tracker_raft.versions import Features
 

@@ -10,16 +10,16 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from peer.agent.process import Unit, unit_of
 from peer.cli.group import main
 from peer.cli.uninstalling import command, survey
 from peer.files import removal
-from peer.store import ContentStore
-from peer.store.disk import DISK
-from peer.store.file_times import STORED_NS
-from peer.store.local.directory import Readers, prepare
-from peer.store.local.links import Links
-from peer.store.local.places import Kind, record
+from peer.fleet.agent.process import Unit, unit_of
+from peer.fleet.store import ContentStore
+from peer.fleet.store.disk import DISK
+from peer.fleet.store.file_times import STORED_NS
+from peer.fleet.store.local.directory import Readers, prepare
+from peer.fleet.store.local.links import Links
+from peer.fleet.store.local.places import Kind, record
 from tracker_raft.identity import mounted
 
 ID = "ab" * 32

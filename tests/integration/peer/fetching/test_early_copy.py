@@ -16,8 +16,8 @@ from peer_world import QUICK, Gate
 from waiting import wait_until
 
 from peer import Cancelled, Peer
-from peer.fetching import early_copy, through_agent
-from peer.store import ContentStore, copying
+from peer.fleet.fetching import early_copy, through_agent
+from peer.fleet.store import ContentStore, copying
 from tracker_raft.errors import LocalError
 
 FILES = {"a": b"first", "b": b"second", "equal": b"first", "empty": b""}

@@ -7,8 +7,8 @@ from fake_client import FakeClient
 
 from peer import Peer
 from peer.files.destination import part_path
+from peer.fleet.agent_socket import events
 from peer.progress import AgentProgress, RateMeter
-from peer.support.agent_socket import events
 
 PIECE = 512 * 1024
 A, B, C = (random.Random(seed).randbytes(PIECE) for seed in range(3))

@@ -9,12 +9,12 @@ from fake_client import FakeClient
 from machine_client import MachineClient
 
 from peer import NoSource, NotPushed, Peer, push
-from peer.fetching import through_agent as fetching
 from peer.fetching.sources import Sources
+from peer.fleet.agent_socket import connection, events
+from peer.fleet.fetching import through_agent as fetching
+from peer.origins.files import OriginError
 from peer.progress import Progress
-from peer.support.agent_socket import connection, events
 from peer.transfer.download import downloader, time_limits
-from peer.transfer.origin.files import OriginError
 
 CONTENT = bytes(32)
 

@@ -22,15 +22,16 @@ from peer_world import QUICK, small_pieces
 from waiting import wait_until
 
 from peer import Peer, following
-from peer.fetching import hedged, resolver, short_ids
+from peer.fetching import hedged, resolver
 from peer.files import local_copy
-from peer.store import ContentStore
-from peer.store.checked_file import PublishedFile
-from peer.store.local.bindings import ARRIVAL_S, Bindings
-from peer.store.local.location import advertised
-from peer.support.agent_socket import location as agent_location
-from peer.support.agent_socket import silence
-from peer.support.agent_socket.connection import AgentFailed, AgentSilent, LocalAgent
+from peer.fleet.agent_socket import location as agent_location
+from peer.fleet.agent_socket import silence
+from peer.fleet.agent_socket.connection import AgentFailed, AgentSilent, LocalAgent
+from peer.fleet.fetching import short_ids
+from peer.fleet.store import ContentStore
+from peer.fleet.store.checked_file import PublishedFile
+from peer.fleet.store.local.bindings import ARRIVAL_S, Bindings
+from peer.fleet.store.local.location import advertised
 from tracker_raft.client import TrackerClient
 from tracker_raft.cluster import Cluster
 from tracker_raft.errors import (

@@ -28,7 +28,7 @@ from peer.files.local_copy import LocalCopy
 from peer.files.partial import BeingFetched, is_held
 from peer.files.scan import scan
 from peer.files.written import WrittenVersions
-from peer.store import ContentStore
+from peer.fleet.store import ContentStore
 from tracker_raft.errors import LocalError
 from tracker_raft.support.system.own_files import write_whole
 from tracker_raft.support.system.stopping import Stopper

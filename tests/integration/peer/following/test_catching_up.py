@@ -6,14 +6,14 @@ import pytest
 
 from peer import Peer, Progress
 from peer.files import failpoints
+from peer.fleet.agent_socket import events
 from peer.following import superseded
 from peer.following.catching_up import Pace
 from peer.following.superseded import LOOK_S, CancelWhenSuperseded, History
-from peer.support.agent_socket import events
 from peer.tasks import Cancel
 from tracker_raft import Cluster, ContentId, FileRecord, TrackerClient, Unavailable
 from tracker_raft.client import Release
-from tracker_raft.protocol.releases import ReleaseState
+from tracker_raft.fleet.protocol.releases import ReleaseState
 from tracker_raft.support.lateness import PATIENCE_S
 
 

@@ -14,7 +14,7 @@ import peer
 pytestmark = [pytest.mark.full, pytest.mark.tracker_cluster(nodes=1)]
 PROGRAM = """
 import concurrent.futures, multiprocessing, os, pickle, signal, sys, threading, peer
-from peer.following.orders import Orders
+from peer.fleet.following.orders import Orders
 def leaves(self, plain=Orders.leave):
     plain(self)
     if not self._family.has_crashed:
@@ -178,9 +178,9 @@ def test_a_recycled_worker_fails_no_release_and_a_killed_one_does(publisher, tmp
 @pytest.mark.usefixtures("placed")
 def test_a_worker_that_ends_before_its_first_order_waits_for_it(program):
     code = """
-from peer.support.agent_socket.connection import LocalAgent
+from peer.fleet.agent_socket.connection import LocalAgent
 LocalAgent.report = lambda self, order, failure, *_: failure is None and print(7, flush=True)
-peer.following.orders.LEAVE_S, heard, ending = 1e6, threading.Event(), threading.Event()
+peer.fleet.following.orders.LEAVE_S, heard, ending = 1e6, threading.Event(), threading.Event()
 def late(self, *order, plain=Orders._set):
     self._answered.wait = lambda _, wait=self._answered.wait: (ending.set(), wait())
     heard.set(), ending.wait(), plain(self, *order)

@@ -6,7 +6,7 @@ import sys
 import pytest
 from waiting import LIMIT_S
 
-from peer.following.family import Family
+from peer.fleet.following.family import Family
 
 
 def output_of(code):

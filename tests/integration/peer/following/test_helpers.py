@@ -9,7 +9,7 @@ import pytest
 from waiting import LIMIT_S, wait_until
 
 import peer
-from peer.following.family import Family
+from peer.fleet.following.family import Family
 from peer.tasks import Cancel
 
 PROGRAM = """

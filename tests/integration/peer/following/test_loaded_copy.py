@@ -9,7 +9,7 @@ from services import Program
 from waiting import LIMIT_S, bytes_at, wait_until
 
 import peer
-from peer.following import loaded_copy, shelf
+from peer.fleet.following import loaded_copy, shelf
 
 pytestmark = [pytest.mark.full, pytest.mark.tracker_cluster(nodes=1, fresh=True)]
 

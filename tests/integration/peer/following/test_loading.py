@@ -42,7 +42,7 @@ def test_the_old_version_stays_across_a_failure_and_a_restart(publisher, tmp_pat
 
 @pytest.mark.full
 def test_a_program_without_any_version_tries_again(publisher, monkeypatch, caplog):
-    monkeypatch.setattr("peer.following.loading.RELOAD_S", 0.01)
+    monkeypatch.setattr("peer.fleet.following.loading.RELOAD_S", 0.01)
     program = Program("one")
     with publisher.share("one"), peer.follow("m", load=program.load) as versions:
         wait_until(lambda: len(program.tried) > 2, "it has tried again")
@@ -54,7 +54,7 @@ def test_a_program_without_any_version_tries_again(publisher, monkeypatch, caplo
 @pytest.mark.full
 def test_a_hanging_load_is_reported_and_lets_the_program_end(publisher, monkeypatch, caplog):
     for limit in ("SLOW_S", "CLOSE_S"):
-        monkeypatch.setattr(f"peer.following.load_call.{limit}", 0.01)
+        monkeypatch.setattr(f"peer.fleet.following.load_call.{limit}", 0.01)
     released = threading.Event()
     with publisher.share("one"), peer.follow("m", load=lambda fetched: released.wait()):
         logged(caplog, "v1 is still in load()")

@@ -7,9 +7,9 @@ from types import SimpleNamespace
 import pytest
 
 import peer
-from peer.following import forkers, under_uwsgi
-from peer.following.family import Family
-from peer.following.under_uwsgi import HOOKS
+from peer.fleet.following import forkers, under_uwsgi
+from peer.fleet.following.family import Family
+from peer.fleet.following.under_uwsgi import HOOKS
 from tracker_raft.errors import LocalError
 
 WORKER = {"worker_id": lambda: 1, "masterpid": os.getppid}

@@ -19,8 +19,8 @@ from tuning import tune
 from waiting import LIMIT_S, wait_until
 
 from peer import Peer
-from peer.agent.bound import BoundNames
 from peer.files.store import PieceFiles
+from peer.fleet.agent.bound import BoundNames
 from peer.gateways.http.bound import BoundFiles
 from peer.reading import lookups, pieces
 from peer.transfer.download.connection import DownloadConnection

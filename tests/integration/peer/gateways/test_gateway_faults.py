@@ -15,12 +15,12 @@ from mirror_world import mirror_world
 from waiting import LIMIT_S, wait_until
 
 from peer import Peer
-from peer.agent import bound, placed_jobs
-from peer.transfer.origin import session
+from peer.fleet.agent import bound, placed_jobs
+from peer.origins import session
 from tracker_raft.client import TrackerClient
 from tracker_raft.config import ClientConfig
 from tracker_raft.errors import Forbidden
-from tracker_raft.protocol.placed_repos import BOUND_TO, repo_name
+from tracker_raft.origins.protocol.placed_repos import BOUND_TO, repo_name
 
 WEIGHTS = random.Random(1).randbytes(300_000)
 REPO = repo_name("hf://org/model")

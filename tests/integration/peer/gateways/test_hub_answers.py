@@ -12,7 +12,7 @@ from bench.harness import hub as fake_hub
 from peer import Peer
 from peer.gateways.hub import digests, names, xet
 from peer.gateways.hub.cache import link_snapshot
-from peer.transfer.origin.hub import HubPath
+from peer.origins.hub import HubPath
 from tracker_raft.config import Address
 from tracker_raft.errors import LocalError
 

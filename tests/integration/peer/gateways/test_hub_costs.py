@@ -14,12 +14,12 @@ from peer import Peer
 from peer.gateways.hub import upstream
 from peer.gateways.hub.cache import link_snapshot
 from peer.gateways.pull_through import bodies, opening, questions
+from peer.origins.files import Interrupted
+from peer.origins.hub import HubPath, ask_json
+from peer.origins.session import Session
 from peer.tasks import Cancel, interrupted_by
-from peer.transfer.origin.files import Interrupted
-from peer.transfer.origin.hub import HubPath, ask_json
-from peer.transfer.origin.session import Session
 from tracker_raft.config import MIB, Address
-from tracker_raft.protocol.placed_repos import BOUND_TO, repo_name
+from tracker_raft.origins.protocol.placed_repos import BOUND_TO, repo_name
 
 WEIGHTS = random.Random(1).randbytes(13 * MIB)
 SMALL = {f"d/{number}.json": b"%d" % number for number in range(5)}

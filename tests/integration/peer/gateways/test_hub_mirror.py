@@ -21,8 +21,8 @@ from peer.gateways.hub.mirror import HUB, upstream_for
 from peer.gateways.pull_through import bodies, fetch, opening, questions
 from peer.gateways.pull_through.blob import Key
 from peer.gateways.pull_through.fetch import draft_for
-from peer.transfer.origin import work
-from peer.transfer.origin.lingering import ServedDraft
+from peer.origins import work
+from peer.origins.lingering import ServedDraft
 from tracker_raft.config import MIB, Address
 from tracker_raft.errors import BadRequest
 

@@ -14,13 +14,13 @@ from image_world import ImageWorld, code_of
 from registries import INDEX, MANIFEST, basic, digest_of
 from waiting import wait_until
 
-from peer.agent import serving
 from peer.content.manifest import content_id
+from peer.fleet.agent import serving
 from peer.gateways.oci import catalog
 from peer.gateways.pull_through import bodies, questions
 from peer.gateways.pull_through.blob import Key
 from peer.gateways.pull_through.fetch import draft_for
-from peer.transfer.origin.oci.manifests import MANIFEST_BYTES_MAX
+from peer.origins.oci.manifests import MANIFEST_BYTES_MAX
 
 LAYER = random.Random(1).randbytes(300_000)
 BLOB, TAG = f"blobs/{digest_of(LAYER)}", "manifests/1"

@@ -8,9 +8,9 @@ from image_world import ImageWorld
 from registries import basic
 from waiting import wait_until
 
+from peer.fleet.store import ContentStore
 from peer.gateways.oci import catalog, preheat
-from peer.store import ContentStore
-from peer.transfer.origin.oci.manifests import own_platform
+from peer.origins.oci.manifests import own_platform
 
 pytestmark = pytest.mark.full
 

@@ -15,9 +15,9 @@ from mirror_world import mirror_world
 from peer.gateways.pull_through import bodies, core
 from peer.gateways.pull_through.blob import Blob, WrongBytes
 from peer.gateways.pull_through.bodies import ArrivingBody
-from peer.transfer.origin import session
-from peer.transfer.origin.address import KeptAddress
-from peer.transfer.origin.files import OriginRefused
+from peer.origins import session
+from peer.origins.address import KeptAddress
+from peer.origins.files import OriginRefused
 from tracker_raft.errors import Unavailable
 
 pytestmark = pytest.mark.full

@@ -10,9 +10,9 @@ from registries import PASSWORDS, Registry, basic, digest_of
 
 from peer.gateways.oci import shared_manifests
 from peer.gateways.pull_through import bodies
-from peer.transfer.origin.oci.logins import own_login
-from peer.transfer.origin.oci.manifests import own_platform
-from peer.transfer.origin.oci.names import Repository
+from peer.origins.oci.logins import own_login
+from peer.origins.oci.manifests import own_platform
+from peer.origins.oci.names import Repository
 
 LAYER = random.Random(2).randbytes(9_000_000)
 BLOB, TAG = f"blobs/{digest_of(LAYER)}", "manifests/1"

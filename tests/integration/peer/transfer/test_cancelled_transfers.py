@@ -8,12 +8,12 @@ import pytest
 from waiting import LIMIT_S
 
 from peer.limits import PeerLimits
+from peer.origins import session
+from peer.origins.files import Interrupted
 from peer.tasks import Cancel, interrupted_by
 from peer.transfer.download.arriving import ArrivingFile
 from peer.transfer.download.downloader import Cancelled, Download
 from peer.transfer.download.interfaces import TrackerView
-from peer.transfer.origin import session
-from peer.transfer.origin.files import Interrupted
 from tracker_raft.errors import LocalError
 from tracker_raft.protocol.commands import PeerRecord
 

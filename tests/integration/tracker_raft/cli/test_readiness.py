@@ -10,10 +10,10 @@ from unittest.mock import Mock
 
 import pytest
 
-from tracker_raft.cli.agents_wait import wait_for_agents
 from tracker_raft.client import AgentRecord
 from tracker_raft.errors import NoTracker, TooFewHosts
-from tracker_raft.protocol.agents import AgentState
+from tracker_raft.fleet.cli.agents_wait import wait_for_agents
+from tracker_raft.fleet.protocol.agents import AgentState
 from tracker_raft.support.system.readiness import (
     PATIENCE_S,
     SOCKET_ENV,

@@ -12,7 +12,7 @@ from tracker_raft.support.system import user_dirs
 AS_A_USER = """
 import os, sys
 from pathlib import Path
-from peer.support.agent_socket.location import sockets_of
+from peer.fleet.agent_socket.location import sockets_of
 from tracker_raft.support.system import user_dirs
 user_dirs.RUN = Path(sys.argv[1])
 if os.getuid() == 0:  # root enters every directory

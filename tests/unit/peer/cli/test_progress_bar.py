@@ -8,9 +8,9 @@ from rich.console import Console
 from rich.progress import Progress
 
 from peer.cli.bar import Line, Remaining, shortened
-from peer.cli.push import rollout_share
+from peer.fleet.cli.push import rollout_share
 from tracker_raft import Rollout, RolloutHost
-from tracker_raft.protocol.placements import RolloutState
+from tracker_raft.fleet.protocol.placements import RolloutState
 
 
 @pytest.mark.parametrize("width", [30, 80, 200])

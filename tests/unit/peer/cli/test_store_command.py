@@ -12,9 +12,9 @@ from content_store_driver import put, random_file, stored_files
 
 from peer.cli.group import main
 from peer.files.scan import scan
-from peer.store import ContentStore
-from peer.store.local.bindings import Bindings
-from peer.store.local.versions import VersionPaths
+from peer.fleet.store import ContentStore
+from peer.fleet.store.local.bindings import Bindings
+from peer.fleet.store.local.versions import VersionPaths
 from tracker_raft.protocol.commands import FileRecord
 
 Run = Callable[..., Result]

@@ -9,9 +9,9 @@ from machine_client import MachineClient
 
 from peer import Peer
 from peer.fetching.reader_backend import ReaderBackend
+from peer.fleet.store import ContentStore
 from peer.node import fetcher_of
 from peer.reading.reader import Reader
-from peer.store import ContentStore
 
 
 def test_a_file_that_somebody_wrote_to_is_not_read(tmp_path: Path) -> None:

@@ -9,7 +9,7 @@ from peer.content.manifest import content_id
 from peer.files import failpoints, final_name
 from peer.files.scan import scan
 from peer.files.store import PieceFiles
-from peer.store.copying import copy_out
+from peer.fleet.store.copying import copy_out
 from tracker_raft.errors import LocalError
 
 OLD = {"images/1.jpg": "one", "labels/1.txt": "cat", "labels/2.txt": "cow", "notes": "mine"}

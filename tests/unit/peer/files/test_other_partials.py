@@ -46,7 +46,7 @@ def test_the_partial_of_another_version_gives_way(top, paths, copies, monkeypatc
     old, new = version(top, "one", *paths), version(top, "two", *paths)
     left, unrelated = interrupted(old, top / "dest"), interrupted(old, top / "other")
     if copies:
-        monkeypatch.setattr("peer.store.copying.free_bytes", full_with(left))
+        monkeypatch.setattr("peer.fleet.store.copying.free_bytes", full_with(left))
         copy(new, top / "dest")
     else:
         download(new, top / "dest", free=full_with(left))

@@ -22,7 +22,7 @@ from peer.files.partial import BeingFetched, is_held
 from peer.files.scan import scan
 from peer.files.volume import local_volume, volume_at
 from peer.files.written import WrittenVersions
-from peer.following.shelf import _directory_for
+from peer.fleet.following.shelf import _directory_for
 from tracker_raft.cli.common import error_text
 from tracker_raft.errors import LocalError
 from tracker_raft.support.system import syscalls

@@ -4,7 +4,7 @@ import pytest
 
 from peer.gateways.oci.replies import as_error, as_list
 from peer.gateways.oci.routes import is_accepted, list_query, route_of
-from peer.transfer.origin.oci.names import BadName
+from peer.origins.oci.names import BadName
 from tracker_raft.errors import Unavailable
 from tracker_raft.support.http.messages import Request
 

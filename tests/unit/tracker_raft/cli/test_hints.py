@@ -8,7 +8,7 @@ import pytest
 from click.testing import CliRunner
 
 from peer.cli.group import main
-from peer.pushing import decisions
+from peer.fleet.pushing import decisions
 from tracker_raft.cli.common import json_option
 from tracker_raft.cli.program import Commands, Program
 from tracker_raft.cli.selection import trackers_option

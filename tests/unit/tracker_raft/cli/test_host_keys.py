@@ -8,7 +8,7 @@ import pytest
 from tracker_raft.cli.host_keys import HostKeys
 from tracker_raft.client import AgentRecord, KeyState
 from tracker_raft.errors import LocalError
-from tracker_raft.protocol.agents import AgentState
+from tracker_raft.fleet.protocol.agents import AgentState
 
 A, B = "a" * 64, "b" * 64
 

@@ -9,9 +9,9 @@ import pytest
 from machine_driver import publish
 from played_fleet import run, start
 
-from peer.fetching.bad_releases import warn_of_bad_release
+from peer.fleet.fetching.bad_releases import warn_of_bad_release
+from peer.fleet.pushing.undoing import check_cluster
 from peer.progress import Fetched
-from peer.pushing.undoing import check_cluster
 from peer.transfer.download.downloader import DownloadOptions
 from peer.transfer.download.request import FetchRequest
 from tracker_raft import Conflict, errors

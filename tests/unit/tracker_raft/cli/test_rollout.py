@@ -7,16 +7,16 @@ from types import SimpleNamespace
 
 import pytest
 
-from tracker_raft.cli.rollout import (
+from tracker_raft.client import Rollout, RolloutHost, SwitchFailure
+from tracker_raft.fleet.cli.rollout import (
     frame,
     naming_stragglers,
     rollout_json,
     summary,
     warn_of_uncounted,
 )
-from tracker_raft.client import Rollout, RolloutHost, SwitchFailure
-from tracker_raft.client.old_failures import FREED_S, RETRIED_S
-from tracker_raft.client.rollout_wait import Wait
+from tracker_raft.fleet.client.old_failures import FREED_S, RETRIED_S
+from tracker_raft.fleet.client.rollout_wait import Wait
 from tracker_raft.protocol.commands import FileRecord, RolloutState, SwitchState
 
 FILE = FileRecord("models/a", 7, bytes(32), 12_400_000_000, 100, 1 << 20)
@@ -193,7 +193,7 @@ def test_a_server_without_its_agent_is_named_with_the_version_that_it_may_run(ca
 def test_no_host_is_blamed_for_an_outage_of_the_trackers(capsys, monkeypatch, trackers_answer):
     found = Rollout("m", FILE, (RolloutHost("a", "a", HAS), RolloutHost("b", "b", FETCHING)))
     clock = SimpleNamespace(monotonic=iter([0, 60]).__next__)
-    monkeypatch.setattr("tracker_raft.cli.rollout.time", clock)
+    monkeypatch.setattr("tracker_raft.fleet.cli.rollout.time", clock)
     (show := naming_stragglers())(found)
     show(replace(found) if trackers_answer else found)
     assert ("waiting for b" in capsys.readouterr().err) is trackers_answer

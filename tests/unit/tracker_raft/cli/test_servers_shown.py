@@ -6,16 +6,16 @@ from dataclasses import replace
 import pytest
 from played_fleet import run, start
 
-from peer.pushing.decisions import Step, Waiting
+from peer.fleet.pushing.decisions import Step, Waiting
 from tracker_raft import BadRequest, Presence, RolloutState
-from tracker_raft.admin.doctor.rollouts import check_rollouts
-from tracker_raft.client.absences import lost_servers
-from tracker_raft.client.drain_loops import DrainLoops
 from tracker_raft.client.results import SwitchFailure
-from tracker_raft.client.rollout_wait import START_S, Wait
-from tracker_raft.client.verdict import cures, judge
-from tracker_raft.protocol.presence import ServerReport
-from tracker_raft.protocol.turns import SwitchState
+from tracker_raft.fleet.client.absences import lost_servers
+from tracker_raft.fleet.client.drain_loops import DrainLoops
+from tracker_raft.fleet.client.rollout_wait import START_S, Wait
+from tracker_raft.fleet.client.verdict import cures, judge
+from tracker_raft.fleet.doctor.rollouts import check_rollouts
+from tracker_raft.fleet.protocol.presence import ServerReport
+from tracker_raft.fleet.protocol.turns import SwitchState
 
 __all__ = ["start"]
 NAME = "m@stable"

@@ -13,7 +13,7 @@ import msgpack
 import pytest
 
 from tracker_raft.client import tracker_client
-from tracker_raft.client.calls import membership, placements, retention, watch
+from tracker_raft.client.calls import membership, retention, watch
 from tracker_raft.client.calls.decode import files_of, read_reply
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.known_trackers import KnownTrackers
@@ -22,6 +22,7 @@ from tracker_raft.client.transport.rotation import ENDPOINTS_MAX, Rotation
 from tracker_raft.client.trust import joining
 from tracker_raft.config import Address, ClientConfig
 from tracker_raft.errors import BadRequest, OutcomeUnknown, P2PError
+from tracker_raft.fleet.client.calls import placements
 from tracker_raft.protocol.commands import INTEGER_MAX, AwaitAssignments, NewFile, WatchChanges
 
 Body = dict[str, Any]

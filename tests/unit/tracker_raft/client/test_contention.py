@@ -6,7 +6,6 @@ from types import SimpleNamespace
 import pytest
 
 from peer.gateways.http.responses import refusal
-from tracker_raft.client.calls.steering import _unless_changed
 from tracker_raft.client.transport.call import Call
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.trust.contention import STREAK, Contention
@@ -20,6 +19,7 @@ from tracker_raft.errors import (
     UnknownOperation,
     from_wire,
 )
+from tracker_raft.fleet.client.calls.steering import _unless_changed
 from tracker_raft.protocol.commands import Lookup
 
 

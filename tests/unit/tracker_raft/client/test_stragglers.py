@@ -4,9 +4,9 @@ import pytest
 
 from tracker_raft import ContentId, FileRecord
 from tracker_raft.client import Rollout, RolloutHost
-from tracker_raft.client.stragglers import Stragglers
-from tracker_raft.protocol.placements import RolloutState
-from tracker_raft.protocol.turns import SwitchState
+from tracker_raft.fleet.client.stragglers import Stragglers
+from tracker_raft.fleet.protocol.placements import RolloutState
+from tracker_raft.fleet.protocol.turns import SwitchState
 
 FILE = FileRecord("m", 2, ContentId(bytes(32)), 1, 1, 16384)
 DONE = RolloutHost("a", "a", RolloutState.HAS)

@@ -8,11 +8,11 @@ import pytest
 from machine_driver import Driver, content, publish
 
 from tracker_raft import RolloutState, Switches, SwitchFailure, SwitchState, Turn, TurnStep
-from tracker_raft.client.calls.copies import CopyCalls
-from tracker_raft.client.calls.placements import PlacementCalls
-from tracker_raft.client.calls.turns import TurnCalls
-from tracker_raft.client.shortfalls import Shortfall, shortfalls
 from tracker_raft.errors import Unsupported
+from tracker_raft.fleet.client.calls.copies import CopyCalls
+from tracker_raft.fleet.client.calls.placements import PlacementCalls
+from tracker_raft.fleet.client.calls.turns import TurnCalls
+from tracker_raft.fleet.client.shortfalls import Shortfall, shortfalls
 from tracker_raft.protocol import commands
 
 

@@ -6,7 +6,8 @@ import pytest
 from machine_driver import Driver, content, join, publish
 
 from tracker_raft.errors import NotFound, TooFewHosts, Unsupported
-from tracker_raft.machine import TrackerMachine, pushes
+from tracker_raft.fleet.machine import pushes
+from tracker_raft.machine import TrackerMachine
 from tracker_raft.protocol import commands as ops
 
 HOUR_MS = 3_600_000

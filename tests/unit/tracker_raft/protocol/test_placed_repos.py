@@ -2,9 +2,14 @@
 
 import pytest
 
-from peer.transfer.origin.hub import HubPath
+from peer.origins.hub import HubPath
 from tracker_raft.errors import BadRequest
-from tracker_raft.protocol.placed_repos import from_browser, placed_name, repo_name, repo_url
+from tracker_raft.origins.protocol.placed_repos import (
+    from_browser,
+    placed_name,
+    repo_name,
+    repo_url,
+)
 
 DIGEST = "sha256:" + "ab" * 32
 

@@ -10,10 +10,10 @@ from machine_driver import Driver, publish
 from manual_loop import Loop
 
 from tracker_raft.errors import NotFound, ShuttingDown
+from tracker_raft.fleet.protocol.assignment_changes import KnownRows
+from tracker_raft.fleet.server.assignments import AssignmentBoard
 from tracker_raft.machine import TrackerMachine
-from tracker_raft.protocol.assignment_changes import KnownRows
 from tracker_raft.protocol.commands import AwaitAssignments
-from tracker_raft.server.assignments import AssignmentBoard
 from tracker_raft.support.boundary import Boundary
 
 
@@ -240,7 +240,7 @@ def test_a_release_goes_on_slowly_and_ended_polls_bring_no_burst(world):
 def test_a_large_fleet_polls_rarely_and_misses_nothing(world, monkeypatch, event):
     world.wait("a", revision="")
     assert "wait_ms" not in world.answers.pop()[1]["ok"]
-    monkeypatch.setattr("tracker_raft.server.assignments.LARGE_FLEET", 1)
+    monkeypatch.setattr("tracker_raft.fleet.server.assignments.LARGE_FLEET", 1)
     world.wait("a", revision="")
     assert world.answers.pop()[1]["ok"]["wait_ms"] == 110_000
     world.wait("a")

@@ -4,9 +4,9 @@ import pytest
 from machine_driver import Driver, content, join, publish
 
 from tracker_raft.config import Address
+from tracker_raft.fleet.protocol.agents import AgentReport, FetchState
+from tracker_raft.fleet.server.reach import CUT_OFF, Reach
 from tracker_raft.protocol import commands as ops
-from tracker_raft.protocol.agents import AgentReport, FetchState
-from tracker_raft.server.reach import CUT_OFF, Reach
 
 TRACKER, OTHER, LOOPBACK = "10.0.0.1", "10.0.0.2", "127.0.1.1:7100"
 ONE = content("one")

@@ -10,10 +10,11 @@ from machine_driver import Driver, content, join, publish
 
 from tracker_raft.config import Address, Member, NodeConfig
 from tracker_raft.errors import Busy, NoLeader
+from tracker_raft.fleet.server import progress
 from tracker_raft.machine import TrackerMachine
 from tracker_raft.protocol.commands import Level, ReadAgents, ReadRollout
 from tracker_raft.protocol.entries import unpack_operation
-from tracker_raft.server import outage, progress
+from tracker_raft.server import outage
 from tracker_raft.server.requests import OVERLOAD
 from tracker_raft.server.server import Server
 from tracker_raft.support.boundary import Boundary

@@ -1,7 +1,7 @@
 """A tracker adds up the latest counts of the agents that still report."""
 
-from tracker_raft.protocol.mirror_use import REPORTED_S, ReportMirror
-from tracker_raft.server.mirror_use import MirrorUse
+from tracker_raft.origins.mirror_counts import MirrorUse
+from tracker_raft.origins.protocol.mirror_use import REPORTED_S, ReportMirror
 
 
 def test_a_report_replaces_the_last_one_and_expires():

@@ -28,7 +28,7 @@ def test_a_module_inside_is_loaded_once():
 def test_a_module_that_moved_twice_is_found():
     from peer.agent_client import fetching
 
-    assert fetching.__name__ == "peer.fetching.through_agent"
+    assert fetching.__name__ == "peer.fleet.fetching.through_agent"
 
 
 def test_a_former_module_is_an_attribute_of_its_package():

@@ -15,9 +15,9 @@ from https_tracker import secure_tracker
 from patient import patient_client
 from waiting import wait_until
 
+from tracker_raft.fleet.protocol.turns import TurnStep
 from tracker_raft.identity.credentials import Trust
 from tracker_raft.identity.principal import AccessRole
-from tracker_raft.protocol.turns import TurnStep
 
 CONTENT = bytes(32)
 FIELDS = {

@@ -8,16 +8,16 @@ from dataclasses import replace
 import pytest
 from signing_team import NAME, Team
 
-from peer.agent.causes import code_of
-from peer.agent.reports import failure_report
+from peer.fleet.agent.causes import code_of
+from peer.fleet.agent.reports import failure_report
 from tracker_raft import NotTrusted
 from tracker_raft.client.trust.decision import Known, admitting, judge
 from tracker_raft.client.trust.verification import Verification
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest, Damaged
+from tracker_raft.fleet.protocol.failure_codes import FailureCode, is_caused_by
 from tracker_raft.identity.join_line import JoinLine, secret_in
 from tracker_raft.identity.signer_trust import FILE_NAME, SignerTrust
-from tracker_raft.protocol.failure_codes import FailureCode, is_caused_by
 
 
 @pytest.fixture

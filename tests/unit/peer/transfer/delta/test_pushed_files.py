@@ -5,7 +5,7 @@ import os
 import pytest
 
 from peer.files.scan import scan
-from peer.transfer.delta import pushed_files
+from peer.fleet.delta import pushed_files
 
 
 @pytest.fixture

@@ -7,14 +7,14 @@ from types import SimpleNamespace
 
 import pytest
 
-from tracker_raft.admin.doctor.rollouts import (
+from tracker_raft.client.results import Rollout, RolloutHost
+from tracker_raft.errors import Unavailable, UnknownOperation, Unsupported
+from tracker_raft.fleet.doctor.rollouts import (
     HOSTS_MAX,
     check_rollouts,
     choose_references,
     diagnose_rollouts,
 )
-from tracker_raft.client.results import Rollout, RolloutHost
-from tracker_raft.errors import Unavailable, UnknownOperation, Unsupported
 from tracker_raft.protocol.commands import FileRecord, RolloutState, SwitchState
 
 FILE = FileRecord("a b;c", 3, bytes(32), 10, 100, 1 << 20)

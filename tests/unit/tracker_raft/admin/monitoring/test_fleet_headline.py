@@ -9,11 +9,11 @@ from typing import Any
 import pytest
 from machine_driver import Driver, content, join, publish
 
-from tracker_raft.admin.monitoring.fleet import describe
-from tracker_raft.admin.monitoring.hosts import PLACEMENTS_SHOWN, PlacedHosts
-from tracker_raft.admin.monitoring.rollout_row import HOSTS_SHOWN
 from tracker_raft.admin.monitoring.verdict import judge
 from tracker_raft.config import MachineLimits
+from tracker_raft.fleet.monitoring.hosts import PLACEMENTS_SHOWN, PlacedHosts
+from tracker_raft.fleet.monitoring.rollout_row import HOSTS_SHOWN
+from tracker_raft.fleet.monitoring.summary import describe
 from tracker_raft.versions import RAISE_VERSION
 
 LEASE_MS, FORGOTTEN_MS = 3_000, 10_000

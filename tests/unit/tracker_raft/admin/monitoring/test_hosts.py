@@ -10,16 +10,16 @@ from typing import Any
 import pytest
 from machine_driver import Driver, content, join, publish
 
-from tracker_raft.admin.monitoring.hosts import (
+from tracker_raft.config import MachineLimits, WireLimits
+from tracker_raft.fleet.monitoring.hosts import (
     AGENTS_SHOWN,
     PLACEMENTS_SHOWN,
     SLICES,
     HostCounts,
     PlacedHosts,
 )
-from tracker_raft.admin.monitoring.rollout_row import HOSTS_SHOWN, SLICE
-from tracker_raft.config import MachineLimits, WireLimits
-from tracker_raft.protocol.agents import FetchState
+from tracker_raft.fleet.monitoring.rollout_row import HOSTS_SHOWN, SLICE
+from tracker_raft.fleet.protocol.agents import FetchState
 from tracker_raft.versions import RAISE_VERSION
 
 LEASE_MS = 3_000

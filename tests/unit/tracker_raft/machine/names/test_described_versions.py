@@ -192,7 +192,7 @@ def test_a_snapshot_with_invalid_metadata_is_damaged(monkeypatch):
 
 
 def test_an_agent_looks_up_the_metadata_that_its_assignments_lack(monkeypatch):
-    monkeypatch.setattr("tracker_raft.machine.placement.placements.ASSIGNMENTS_BYTES_MAX", 0)
+    monkeypatch.setattr("tracker_raft.fleet.machine.placements.ASSIGNMENTS_BYTES_MAX", 0)
     client = MachineClient()
     client.call(ops.Publish("m", content("1"), 10, 100, 524288, meta="step=1"))
     client.call(ops.RegisterAgent("a", "a"))

@@ -4,8 +4,8 @@ import pytest
 from machine_client import MachineClient
 
 from tracker_raft.errors import NotFound
-from tracker_raft.machine.names import listings
-from tracker_raft.protocol.origins import KeepListing, ReadListing
+from tracker_raft.origins.machine import listings
+from tracker_raft.origins.protocol.operations import KeepListing, ReadListing
 
 
 def test_a_listing_makes_room_and_follows_its_name(monkeypatch):

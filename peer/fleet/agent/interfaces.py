@@ -1,0 +1,117 @@
+"""Defines what an agent needs of the parts around it.
+
+The agent does not import :class:`peer.node.Peer`, which is built from the same lower layers. It
+names the few calls that it makes, so that the simulation and the tests can supply them too.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Collection
+from pathlib import Path
+from typing import TYPE_CHECKING, Protocol
+
+from peer.content.manifest import Manifest
+from peer.files.scan import Scanned
+from peer.progress import Fetched
+from tracker_raft.protocol.commands import AgentReport, FileRecord
+
+if TYPE_CHECKING:
+    from peer.fetching.resolver import Resolved
+    from peer.fleet.agent.fetches import ContentFetch
+    from peer.fleet.fetching.host import Host
+    from peer.fleet.store import ContentStore
+    from peer.origins.fetching import Read
+    from peer.tasks import Cancel, Scope
+    from peer.trackers import Trackers
+    from peer.transfer.download.downloader import Download
+    from tracker_raft.config import Address
+
+
+class AgentPeer(Protocol):
+    """The peer of an agent. :class:`peer.node.Peer` implements and documents these members."""
+
+    id: str
+    zone: str
+    scope: Scope
+    host: Host
+
+    def own_store(self, store: ContentStore) -> None: ...
+    def default_zone(self, zone: str) -> None: ...
+    def listen(self) -> Address: ...
+    def resolve(self, name_or_id: str, *, fresh: bool, deadline_s: float) -> Resolved: ...
+    def withdraw(self, content: bytes) -> None: ...
+    def verify(self, record: FileRecord, asked: str) -> None: ...
+    def verify_earlier(self, record: FileRecord, asked: str) -> None: ...
+
+
+class OriginPeer(Protocol):
+    """A peer that reads bound names at their origins. :class:`peer.node.Peer` implements and
+    documents these members."""
+
+    trackers: Trackers
+
+    def read_origin(
+        self,
+        name: str,
+        place: Callable[[bytes], os.PathLike[str]],
+        *,
+        cancel: Cancel,
+        on_start: Callable[[Download], None],
+        on_manifest: Callable[[Manifest], object],
+    ) -> Read | None: ...
+    def publish_read(self, name: str, read: Read, scanned: Scanned) -> None: ...
+
+
+class Transfers(Protocol):
+    """The interface through which an agent fetches, serves and verifies contents.
+    :class:`~peer.fleet.agent.transfers.PeerTransfers` implements it with a peer, and the simulation
+    without sockets. The methods raise :class:`~tracker_raft.errors.P2PError`."""
+
+    def fetch(
+        self, fetch: ContentFetch, into: Path, needs_pieces: Callable[[Manifest], bool]
+    ) -> Fetched:
+        """Download ``fetch.content``, until ``fetch.cancel`` is set.
+
+        ``needs_pieces`` is called before anything is written, and what it raises passes through.
+        If it returns False, the download ends there, and the result has no bytes.
+        """
+
+    def serve(
+        self, scanned: Scanned, on_withdrawn: Callable[[str], object], *, later: bool = False
+    ) -> None:
+        """Serve a whole content, and join its swarm. ``on_withdrawn`` gets the reason if it turns
+        out to be damaged, and is then served no more. With ``later``, the swarm is joined soon,
+        together with others."""
+
+    def withdraw(self, content: bytes) -> None:
+        """Stop serving a content, and leave its swarm."""
+
+    def unlisted(self) -> Collection[bytes]:
+        """The served contents whose swarms have lost this peer, and do not list it again yet."""
+
+    def verify(self, record: FileRecord, reference: str, *, earlier: bool = False) -> None:
+        """Check that ``record`` is signed as ``reference`` requires, and raise if not. ``earlier``
+        means that the reference has moved on since, so ``record`` may be older than one that this
+        user has seen."""
+
+
+class Origins(Protocol):
+    """Gets the placed names that have no version: those that are bound to an origin, or the
+    repositories of the Hub. No method blocks.
+
+    It wakes the reconciler when :meth:`reports`, :meth:`complete` or :meth:`contents` have another
+    result (:mod:`peer.fleet.agent.wakeups`).
+    """
+
+    def assign(self, names: Collection[str]) -> None:
+        """Set the placed names to read from their origins, and stop reading all others."""
+
+    def reports(self) -> list[AgentReport]:
+        """Return a report for each name that is being read or has failed."""
+
+    def complete(self) -> list[str]:
+        """The names that are ready without a version."""
+
+    def contents(self) -> set[bytes]:
+        """Return the ids of the contents that the store must not evict for these names."""

@@ -1,0 +1,36 @@
+"""Warns if a fetch has delivered a version whose release halted or was undone."""
+
+from __future__ import annotations
+
+import logging
+from typing import Final
+
+from peer.progress import Fetched
+from peer.trackers import Trackers
+from peer.transfer.download.request import FetchRequest
+from tracker_raft.errors import P2PError
+from tracker_raft.fleet.client.history import warning_about
+from tracker_raft.protocol.commands import Level
+
+ASK_S: Final = 0.25
+"""The time limit for asking whether the fetched version is a bad release. The files are already
+there, so a slow tracker costs only the warning and little time."""
+
+_log = logging.getLogger(__name__)
+
+
+def warn_of_bad_release(trackers: Trackers, request: FetchRequest, fetched: Fetched) -> None:
+    """Log a warning if the release of the fetched version has halted or was undone. This asks one
+    tracker, which needs no majority. A fetch that did without trackers asks none."""
+    record = fetched.record
+    if record is None or request.name.partition("@")[0] != record.name:
+        return  # a content id
+    if request.offline or fetched.binding_age_s is not None or request.stopped():
+        return
+    try:
+        histories = trackers.releases(record.name, level=Level.LOCAL, deadline_s=ASK_S)
+    except P2PError as error:
+        _log.debug("cannot read the releases of %s: %s", record.name, error)
+        return
+    if warning := warning_about(record, request.name, histories):
+        _log.warning("%s", warning)

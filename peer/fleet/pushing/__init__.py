@@ -1,0 +1,45 @@
+"""Pushes a release: stages it, waits until agents hold it, and commits it with its tags.
+
+Each step is idempotent, so an interrupted push is repeated from its start.
+
+* :mod:`request`: the arguments and the results
+* :mod:`decisions`: when to begin, commit or give up, and what to advise (pure)
+* :mod:`restarts`: whether a push that lacks hosts tries again or waits for an agent (pure)
+* :mod:`checks`: what is refused before hashing
+* :mod:`run`: one push, step by step
+* :mod:`keeping`: the retention of its name, and whether that fits the stores
+* :mod:`left_base`: the copy that it leaves on this machine for the next one
+* :mod:`rollouts`: which placements a push with ``wait`` waits for
+* :mod:`ownership`: which releases a push may undo (pure)
+* :mod:`undoing`: how it takes them back
+* :mod:`withdrawal`: what that takes for a push with a base
+* :mod:`repair`: how a job finishes the undo of one earlier push
+* :mod:`suspects`: when it may do that (pure)
+* :mod:`later_versions`: whether a later version has a job's change, so that its wait goes on
+* :mod:`staged`: its version at the trackers, as a transaction
+* :mod:`unstaged`: the same for older trackers, and for a version that exists
+* :mod:`based`: a push that adds to a version which this machine lacks
+* :mod:`merging`: what such a job publishes, and when it conflicts (pure)
+* :mod:`bare_name`: what it may take from the bare name (pure)
+* :mod:`surroundings`: what it reads about other versions
+* :mod:`past_moves`: which tags are behind, where older trackers have recorded no lineage
+* :mod:`base_copies`: its number of copies
+* :mod:`turn`: its place in the queue of its name
+* :mod:`served`: whether a peer still serves the version that has those files
+* :mod:`interfaces`: what a push needs of its peer
+"""
+
+from importlib import import_module
+from typing import Any
+
+from peer.fleet.pushing.request import NotPushed, NotRolledOut, Pushed, PushRequest
+from peer.fleet.pushing.run import Push
+
+__all__ = ["NotPushed", "NotRolledOut", "Push", "PushRequest", "Pushed", "push"]
+
+
+def __getattr__(name: str) -> Any:
+    """Keep ``peer.pushing.push``, the released path of :func:`peer.push`."""
+    if name != "push":
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+    return import_module("peer").push

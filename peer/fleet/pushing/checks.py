@@ -1,0 +1,132 @@
+"""The checks that a push makes before it hashes. Each only reads, and raises if the push would be
+in vain."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
+from typing import Final, NamedTuple
+
+from peer.content.edits import files_of
+from peer.content.manifest import Manifest
+from peer.files.listing import Listing
+from peer.files.mistakes import IGNORE_FILE
+from peer.fleet.pushing.decisions import (
+    NAMED_MAX,
+    all_refuse_strangers,
+    some_refuse_strangers,
+    too_small,
+)
+from peer.fleet.pushing.interfaces import PushingPeer
+from peer.fleet.pushing.request import NotPushed, PushRequest
+from peer.fleet.pushing.restarts import expected
+from tracker_raft.client import AgentRecord, TrackerClient
+from tracker_raft.errors import NotFound, Unavailable
+from tracker_raft.fleet.protocol.placements import RolloutState
+from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.support.output.units import size
+
+MANIFEST_S: Final = 5.0
+
+_log = logging.getLogger(__name__)
+
+
+def _any_file(paths: Iterable[str]) -> bool:
+    return any(path.rpartition("/")[2] != IGNORE_FILE for path in paths)
+
+
+def check_empty(peer: PushingPeer, request: PushRequest, listing: Listing) -> None:
+    """Refuse to replace a placed version by a directory without files, unless the request allows
+    it. A volume that is not mounted looks like such a directory."""
+    if not _any_file(listing.files):
+        _require_allowed(peer, request, f"{listing.top} has no files")
+        _log.warning(
+            "%s has no files, so this version of %s is empty", listing.top, request.bare_name
+        )
+
+
+def check_emptied(
+    peer: PushingPeer, request: PushRequest, listing: Listing | None, base: Manifest, new: Manifest
+) -> None:
+    """The same for a job, which makes ``new`` of ``base``. ``listing`` is None if it has no
+    PATH."""
+    if listing is not None and not _any_file(listing.files):
+        if files_of(base).keys() - files_of(new).keys():
+            _require_allowed(peer, request, f"{listing.top} has no files for the removed ones")
+        _log.warning("%s has no files, so the push adds none", listing.top)
+    elif not _any_file(one.path for one in new.files):
+        _require_allowed(peer, request, "the push leaves no files")
+
+
+def _require_allowed(peer: PushingPeer, request: PushRequest, cause: str) -> None:
+    for reference, record in () if request.allow_empty else _replaced(peer.client, request):
+        if _has_files(peer, record):
+            raise NotPushed(
+                f"{cause}, and would replace v{record.version} ({size(record.size)}) on the hosts "
+                f"where {reference} is placed; nothing was published. Is a volume not mounted? To "
+                f"empty it on purpose, use --allow-empty (allow_empty=True)"
+            )
+
+
+def _replaced(client: TrackerClient, request: PushRequest) -> Iterator[tuple[str, FileRecord]]:
+    """The placed references that the push would move, each with its version."""
+    for reference in _placed(client, request):
+        with suppress(NotFound):  # it was placed before its first push
+            yield reference, client.lookup(reference)
+
+
+def _placed(client: TrackerClient, request: PushRequest) -> list[str]:
+    moved = {request.name, *(f"{request.bare_name}@{tag}" for tag in request.tags)}
+    if "@" in request.name:
+        moved.remove(request.name)
+    return sorted(moved & {one.name for one in client.placements(request.bare_name)})
+
+
+def _has_files(peer: PushingPeer, record: FileRecord) -> bool:
+    """Return whether the version has any files. If that cannot be found out, return True."""
+    try:
+        return bool(record.size or peer.list_files(record.content, deadline_s=MANIFEST_S).files)
+    except Unavailable:
+        return True
+
+
+class Refusal(NamedTuple):
+    """A forecast of whether the hosts will refuse a new signer of a name."""
+
+    is_certain: bool
+    """No host would keep a copy, or no host of a placement would run the version."""
+    is_likely: bool
+    """Whether at least one host would refuse the signer."""
+
+
+def refusal_of_stranger(client: TrackerClient, request: PushRequest) -> Refusal:
+    agents, name, holders = [*client.agents()], request.bare_name, set[str]()
+    for reference in name, *(f"{name}@{tag}" for tag in request.tags):
+        with suppress(NotFound):
+            holders.update(client.copies(reference).holders)
+    groups = [expected(agents, request.on)]
+    for reference in _placed(client, request):
+        with suppress(NotFound):
+            hosts = client.rollout(reference).hosts
+            holders.update(one.peer for one in hosts if one.state is RolloutState.HAS)
+            live = {one.peer for one in hosts if one.state is not RolloutState.GONE}
+            groups.append([one for one in agents if one.peer in live])
+    is_certain = any(all_refuse_strangers(group, holders) for group in groups if group)
+    return Refusal(is_certain, some_refuse_strangers(agents, holders))
+
+
+def check_room(able: Sequence[AgentRecord], request: PushRequest, listing: Listing) -> None:
+    """Raise :class:`NotPushed` if too few agents have a store that is large enough. Only the
+    stores' limits count, because agents make room when they need it."""
+    small = too_small(able, request.copies, listing.size)
+    if small:
+        hosts = "; ".join(
+            f"{one.host}: no room for {size(listing.size)} in a store of "
+            f"{size(one.store_limit_bytes or 0)}"
+            for one in small[:NAMED_MAX]
+        )
+        raise NotPushed(
+            f"too few hosts can keep {request.name} ({hosts}); nothing was published. Run agents "
+            f"with a larger --limit"
+        )

@@ -1,0 +1,848 @@
+"""Runs one push: checks, hashes, serves, waits for the copies, commits, and may wait for hosts.
+
+All clock reads and pauses of a push are here, except those for its base (:mod:`.left_base`).
+"""
+
+from __future__ import annotations
+
+import logging
+import math
+import os
+import threading
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import replace
+from typing import Any, Final, Protocol, TypeVar
+
+from peer.content.manifest import Manifest, content_id
+from peer.fetching.cancelling import cancellable, reading_until
+from peer.files.changes import change_since, was_written_to
+from peer.files.listing import Listing, list_path
+from peer.files.scan import HashProgress, Scanned, hashed
+from peer.fleet.agent_socket.connection import AgentFailed, OptionalAgent
+from peer.fleet.agent_socket.location import sockets_of
+from peer.fleet.delta import pushed_files
+from peer.fleet.pushing import checks, ownership, rollouts
+from peer.fleet.pushing.based import BasedRelease
+from peer.fleet.pushing.decisions import (
+    ADMIT,
+    MORE_TIME,
+    NO_BASE,
+    POLL_S,
+    REACHABLE,
+    WHEN_WRITTEN,
+    Decision,
+    Step,
+    Waiting,
+    not_held,
+    poll_s,
+    too_few,
+)
+from peer.fleet.pushing.interfaces import PushingPeer
+from peer.fleet.pushing.keeping import (
+    keep_unsupported,
+    misfit,
+    set_after_push,
+    taking_the_room,
+    widen_retention,
+)
+from peer.fleet.pushing.later_versions import LaterVersions
+from peer.fleet.pushing.left_base import BYTES_MIN, LeftBase
+from peer.fleet.pushing.repair import FailedJob, FailedTrial, Repair
+from peer.fleet.pushing.request import NOTHING, NotPushed, NotRolledOut, Pushed, PushRequest
+from peer.fleet.pushing.restarts import Remedy, Shortage, expected, is_worth_waiting, takers
+from peer.fleet.pushing.staged import Terms, Transaction, push_rules
+from peer.fleet.pushing.undoing import Undoing, check_cluster
+from peer.fleet.pushing.unstaged import Unstaged
+from peer.fleet.store.arrivals import REHASHED_BYTES_MAX
+from peer.support.own_changes import moment, note_push
+from peer.support.scratch import scratch_directory
+from peer.tasks import Cancel
+from peer.tasks.foreign import interrupted_after
+from peer.trackers import is_outage
+from peer.transfer.announce.publishing import check_holds, version_meant
+from peer.transfer.download import time_limits
+from peer.transfer.download.downloader import Cancelled
+from tracker_raft.client import AgentRecord, Rollout, Undone
+from tracker_raft.client.features import Feature, if_supported, supports
+from tracker_raft.client.transport.deadline import Deadline
+from tracker_raft.client.transport.outages import Trouble
+from tracker_raft.errors import (
+    Busy,
+    LocalError,
+    OutcomeUnknown,
+    P2PError,
+    TooFewHosts,
+    Unavailable,
+    Unsupported,
+)
+from tracker_raft.fleet.client.absences import lost_servers
+from tracker_raft.fleet.client.calls.copies import VersionCopies
+from tracker_raft.fleet.client.calls.waiting import OUTAGE_S, Waiter, is_unreachable, note_outage
+from tracker_raft.fleet.client.rollout_wait import RolloutFailed, WaitFailure
+from tracker_raft.fleet.protocol.placements import RolloutState
+from tracker_raft.protocol.commands import VERSIONS_KEPT_MAX, FileRecord, NewFile, Tag
+from tracker_raft.protocol.wide_tags import check_tags_allowed
+from tracker_raft.support.output.escape import shown
+from tracker_raft.support.output.hints import quoted_command
+from tracker_raft.support.output.last_resort import always_heard
+from tracker_raft.support.system import real_time as time
+from tracker_raft.versions import REASONS_SINCE, WIDE_TAGS_SINCE
+
+RETRY_S: Final = 1.0
+"""The pause before a call is repeated that the trackers have not answered."""
+STARTING_S: Final = 3.0
+"""How long a push waits for an agent that was started just before it to report to the trackers."""
+CANCELLED: Final = "the push was cancelled; no tag was moved"
+
+_log = logging.getLogger(__name__)
+_retention_log = always_heard(logging.getLogger("peer.fleet.pushing.keeping"))
+_T = TypeVar("_T")
+
+
+class Release(Protocol):
+    """The interface through which a push creates its version at the trackers. The methods raise the
+    trackers' errors, and may be repeated after an outage."""
+
+    is_newest: bool
+    """Whether the commit has made this version the newest of its name."""
+    is_created: bool
+    """Whether the commit has created the version, which did not exist before."""
+    commits_keep: bool
+    """Whether the commit carries the retention, which trackers apply from cluster version 9 on."""
+
+    @property
+    def what(self) -> str:
+        """The name of the pushed version, for messages."""
+
+    @property
+    def left(self) -> str:
+        """A phrase for messages that says what state a failed push leaves, such as "nothing was
+        published"."""
+
+    def check(self) -> None:
+        """Check before hashing that the trackers would accept the push. Raises the errors that
+        :meth:`begin` would raise for any content."""
+
+    def begin(self, file: NewFile, apart: str, now_s: float) -> VersionCopies:
+        """Make agents fetch the version, and return the state of its copies. The agent ``apart``
+        gets a copy only if no other can."""
+
+    def choose_again(self, apart: str, now_s: float) -> None:
+        """Have the trackers choose among the agents that run now. They also count the default
+        number of copies again."""
+
+    def poll(self, now_s: float) -> VersionCopies: ...
+
+    def commit(self) -> tuple[FileRecord, dict[str, int], str] | None:
+        """Publish the version, and move its tags. Return its record, the previous version of each
+        tag, and a warning or empty text. None means that copies are missing again."""
+
+    def finish(self) -> None:
+        """End a committed push that has waited. Until then a repeat is a retry. Raises nothing."""
+
+    def abort(self) -> None:
+        """Give up the push at the trackers. This raises nothing."""
+
+
+class Push:
+    """Runs one push through ``peer``. ``agent`` is the setting that says where this machine's agent
+    is. ``began`` is its place among other pushes, if its work began before this."""
+
+    def __init__(
+        self,
+        peer: PushingPeer,
+        request: PushRequest,
+        agent: str | None,
+        deadline_s: float | None = None,
+        cancel: threading.Event | None = None,
+        *,
+        began: int = 0,
+    ) -> None:
+        self._began, self._moment = began, moment()
+        self._has_path = request.path != NOTHING
+        self._asked = request
+        self._peer = peer
+        self._client = peer.client
+        self._request = request
+        self._agent = agent
+        self._limit = None if deadline_s is None else Deadline(deadline_s)
+        self._limit_s = math.inf if self._limit is None else self._limit.seconds
+        self._began_s = time.monotonic()
+        self._event = cancel
+        self._cancel = cancel or Cancel()
+        self._withdrawn: list[str] = []
+        self._agents: list[AgentRecord] = []
+        """All agents, as the trackers last listed them."""
+        self._about_local: dict[str, Any] = {}
+        """The local agent's description of itself, such as its peer id and store. It is empty if
+        none answers."""
+        self._base: LeftBase | None = None
+        self._served: bytes | None = None
+        self._based: BasedRelease | None = None
+        self._later: LaterVersions | None = None
+        self._listed: Listing | None = None
+        """For a trial, the files that its job has listed. Others may have come since."""
+        self._trouble = Trouble(_log, "push")
+        self._keeps_apart = False
+        """Whether the trackers are too old to set the retention in the commit."""
+        self._misfit = ""
+        self._signer_refusal = ""
+        """Why hosts are expected to refuse the signer, with the cure."""
+        self._doubt: OutcomeUnknown | None = None
+        """The error of a commit that may have taken effect."""
+        self._has_retried = False
+        self._undoing: Undoing | None = None
+        if request.undo_on_failure and not request.takes_out:  # a trial's job undoes it
+            self._undoing = Undoing(self._client, self._patiently, request)
+        self.moved: list[str] = []
+        """The placed names that the push has moved. :meth:`run` sets it, for a push that waits."""
+
+    def run(
+        self,
+        on_hashed: HashProgress | None = None,
+        on_copies: Callable[[VersionCopies], object] | None = None,
+    ) -> Pushed:
+        """Hash and serve the files, wait for their copies, and commit the version. Raises the
+        errors of :func:`peer.push`."""
+        request = self._request
+        if request.path == NOTHING:
+            with scratch_directory() as empty:
+                self._request = replace(request, path=empty)
+                return self.run(on_hashed, on_copies)
+        if not os.path.lexists(request.path):
+            raise LocalError(
+                f"{os.fspath(request.path)} does not exist; nothing was published. Check the path"
+            )
+        with self._checking():
+            self._patiently(self._check_cluster)
+            if request.undo_on_failure:
+                self._patiently(lambda: check_cluster(self._client))
+            if request.meta:
+                self._patiently(lambda: self._client.require_meta(request.meta))
+            version = self._patiently(lambda: version_meant(self._client, request.name))
+            release = self._released = self._patiently(lambda: self._release(version))
+            if request.wait:
+                self._patiently(lambda: rollouts.check_placed(self._client, request))
+            self._patiently(self._find_agents)
+            self._patiently(lambda: self._with_hosts(release.check))
+            self._patiently(lambda: self._with_hosts(self._check_keep))
+            # A version that exists keeps its signature.
+            doubt = self._patiently(self._check_signer) if version is None else ""
+            listing = self._listing = self._listed or list_path(
+                request.path, request.follow_links, request.selection
+            )
+            if request.base is None:
+                self._patiently(lambda: checks.check_empty(self._peer, request, listing))
+            checks.check_room(expected(self._agents, request.on), request, listing)
+        self._about_local = _local_agent(self._agent, time_limits.for_agent(self._limit_s))
+        served = self._peer.bytes_served
+        file, change = self._serve(listing, version, on_hashed)
+        placed: set[str] = set()
+        try:
+            first = self._patiently(lambda: self._begin(release, file))
+            if self._base is not None:
+                self._base.begin(agent_fetches=any(one.peer == self._local for one in first.hosts))
+            held, done = self._held(release, first, on_copies or (lambda _: None)), None
+            while done is None:
+                found = next(held)
+                if request.wait:  # before the commit, so that nothing can fail after it
+                    placed = self._patiently(self._placed_names)
+                if self._undoing is not None and self._doubt is None:
+                    self._undoing.look_before(rollouts.movable(placed, request))
+                if changed := change():
+                    raise NotPushed(f"during the push {changed}; {release.left}. {WHEN_WRITTEN}")
+                self._check_cancelled()
+                done = self._patiently(lambda: self._commit(release))
+        except BaseException as error:
+            self._give_up(release, error)
+            raise
+        record, before, warning = done
+        self._note(record)
+        self.moved = rollouts.moved(placed, request, record, release.is_newest)
+        if self._based is not None:
+            self._later = LaterVersions(self._peer, record, self._based.change, self._left_s)
+        if self._undoing is not None:
+            changed_now = [
+                one
+                for one in self.moved
+                if self._doubt is not None
+                or ownership.is_changed_by_commit(one, before, record.version, release.is_created)
+            ]
+            self._undoing.committed(self.moved, changed_now, record)
+            self._undoing.is_created = release.is_created
+            if self._based is not None:
+                self._undoing.job = self._based.withdrawal(record, before)
+        holders = tuple(one for one in found.hosts if one.state is RolloutState.HAS)
+        failed = tuple(one for one in found.hosts if one.state is RolloutState.FAILED)
+        is_local = [one.peer for one in holders] == [self._local]
+        tags = tuple((tag, before.get(tag, 0)) for tag in request.tags)
+        tag, former = tags[0] if tags else (None, 0)
+        sent = self._peer.bytes_served - served
+        warnings = warning or doubt, self._retention_warning(release, record, len(holders))
+        warning = ". ".join(filter(None, warnings))
+        pushed = Pushed(record, holders, failed, is_local, tag, former, warning, sent, tags)
+        unchecked = tuple(one for one in holders if one.peer not in found.checked)
+        is_large = record.size > REHASHED_BYTES_MAX
+        inherited = self._based.inherited if self._based and is_large else 0
+        advice = self._leave_base(sent)
+        return replace(pushed, advice=advice, unchecked=unchecked, inherited=inherited)
+
+    def publish(self, file: NewFile, same: FileRecord | None = None) -> Pushed:
+        """Publish a version without asking for copies, because hosts read it at its origin. With
+        ``same``, which is the newest version and has these files, only move the tags."""
+        client, request = self._client, self._request
+        with self._checking():
+            doubt = "" if same else self._patiently(self._check_signer)
+        terms = Terms(
+            began=self._began, guards={"": same.content} if same else None, without_copies=True
+        )
+        release: Transaction | Unstaged = Unstaged(client, request, same)
+        with suppress(TooFewHosts):  # only older trackers count the hosts
+            if self._patiently(lambda: push_rules(client, request.name)) >= REASONS_SINCE:
+                release = Transaction(client, request, terms)
+        try:
+            while not (
+                done := self._patiently(lambda: self._doubted(lambda: release.publish(file)))
+            ):
+                self._pause(0)
+        except BaseException as error:
+            self._give_up(release, error)
+            raise
+        record, before, warning = done
+        self._note(record)
+        tags = tuple((tag, before[tag]) for tag in request.tags)
+        tag, former = tags[0] if tags else (None, 0)
+        return Pushed(record, (), (), False, tag, former, warning or doubt, tags=tags)
+
+    def _give_up(self, release: Release, error: BaseException) -> None:
+        """End the push after ``error``. Raises another one if the version may be published."""
+        release.abort()
+        self._close_base(published=False)
+        if self._doubt is None or error is self._doubt or not isinstance(error, P2PError):
+            return
+        # The error may claim that nothing was published.
+        if isinstance(error, Cancelled):
+            raise Cancelled(f"the push was cancelled; {self._doubt.message}") from error
+        raise self._doubt from error
+
+    def _note(self, record: FileRecord) -> None:
+        tags = (f"{record.name}@{tag}" for tag in self._request.tags)
+        note_push([record.name, record.versioned, *tags], record.version, self._moment)
+
+    def _check_result(self, base: Manifest, new: Manifest) -> None:
+        listing = self._listing if self._has_path else None
+        checks.check_emptied(self._peer, self._request, listing, base, new)
+
+    def _check_keep(self) -> None:
+        if self._request.keep is not None:
+            if not (version := push_rules(self._client, self._request.bare_name)):
+                raise keep_unsupported()
+            self._keeps_apart = version < REASONS_SINCE
+
+    def _retention_warning(self, release: Release, record: FileRecord, copies: int) -> str:
+        keep, is_due = self._request.keep, self._keeps_apart or not release.commits_keep
+        with self._until_late():
+            if warning := set_after_push(self._client, record, keep if is_due else None):
+                return warning
+            if self._based is not None:  # its versions share most of their files
+                return ""
+            agents = [one.peer for one in takers(self._agents, self._request.on)]
+            self._misfit = misfit(self._client, record, agents, copies)
+            return self._misfit
+
+    def log_misfit(self) -> None:
+        """Warn a program that may never read the result, and would later meet a full store."""
+        if self._misfit:
+            _retention_log.warning("%s", self._misfit)
+
+    def close(self) -> None:
+        """Stop serving the files, for a peer that outlives this push."""
+        if self._based is not None:
+            self._based.close()
+        if self._served is not None:
+            self._peer.sources.service.release(self._served, self)
+
+    def _patiently(self, call: Callable[[], _T]) -> _T:
+        """Repeat ``call`` while the trackers are slow or absent: until the time limit, or without
+        one for :data:`OUTAGE_S`. A push that has never reached a tracker does not wait."""
+        until_s = self._began_s + self._limit_s
+        if self._limit is None:
+            until_s = time.monotonic() + OUTAGE_S
+        while True:
+            try:
+                return call()
+            except P2PError as error:
+                if not is_outage(error) or is_unreachable(self._client, error):
+                    raise
+                _log.info("the push waits for the trackers: %s", error)
+                if not isinstance(error, Busy):
+                    note_outage(self._trouble, until_s - time.monotonic())
+                self._cancel.wait(max(0, min(RETRY_S, until_s - time.monotonic())))
+                self._check_cancelled()
+                if time.monotonic() >= until_s:
+                    raise
+
+    def _begin(self, release: Release, file: NewFile) -> VersionCopies:
+        return self._with_hosts(lambda: release.begin(file, self._apart(), time.monotonic()))
+
+    def _placed_names(self) -> set[str]:
+        return {one.name for one in self._client.placements(self._request.bare_name)}
+
+    def _commit(self, release: Release) -> tuple[FileRecord, dict[str, int], str] | None:
+        if self._keeps_apart and self._request.keep is not None:
+            widen_retention(
+                self._client, self._request.bare_name, self._request.keep or VERSIONS_KEPT_MAX
+            )
+        return self._doubted(release.commit)
+
+    def _doubted(self, commit: Callable[[], _T]) -> _T:
+        try:
+            return commit()
+        except OutcomeUnknown as error:
+            self._doubt = error
+            raise
+
+    def _leave_base(self, bytes_sent: int) -> str:
+        """Finish keeping the committed version as a base for the next push's deltas. Return advice
+        if this push lacked a base."""
+        if (base := self._base) is None:
+            return ""
+        try:
+            base.committed()
+        except BaseException:
+            self._close_base(published=True)
+            raise
+        if not self.moved:  # else the hosts of the rollout may ask for deltas yet
+            self._close_base(published=True)
+        return base.advice(bytes_sent)
+
+    def _close_base(self, *, published: bool) -> None:
+        base, self._base = self._base, None
+        if base is not None:
+            base.close(published=published)
+
+    def wait(
+        self,
+        pushed: Pushed,
+        show: Callable[[Rollout], object] | None = None,
+        on_undone: Callable[[Undone], object] | None = None,
+    ) -> Pushed:
+        """Wait until the hosts run the version that :meth:`run` has pushed, or a later one that has
+        the change of this job. ``on_undone`` receives each undo before the wait for the hosts to go
+        back. Raises :class:`NotRolledOut` and :class:`Cancelled`."""
+        record, undoing = pushed.record, self._undoing
+        stands = f"{record.versioned} is pushed and stays published"
+        if not self.moved:
+            cure = pushed.warning or f"run {rollouts.place_command(self._request)}"
+            raise NotRolledOut(f"{stands}, but no placed name refers to it: {cure}", pushed)
+        try:
+            cancelled = f"the wait was cancelled; {stands}, and the rollout goes on"
+            seen, error = self._watch(record, show, cancelled)
+        finally:
+            self._close_base(published=True)
+        pushed = replace(pushed, rollouts=seen)
+        has_failed = isinstance(error, RolloutFailed) and error.reason is WaitFailure.FAILED
+        failed = [] if undoing is None else undoing.failed(seen, record)
+        may_try_again = (has_failed or failed) and self._based is None
+        if error is None or may_try_again:
+            self._released.finish()
+        if error is None:
+            if untested := rollouts.unproven(self._client, record, seen):
+                _log.warning("%s", untested)
+            return replace(pushed, warning=". ".join(filter(None, [pushed.warning, untested])))
+        if undoing is not None and (repair := self._repair(undoing, pushed, failed)):
+            if not (failed or self._has_retried) and repair.tries_again():
+                self._has_retried = True
+                return self.wait(pushed, show, on_undone)
+            if isinstance(trial := repair.run(show), Pushed):
+                return trial
+            undoing.give_up_trial(trial.withdrawal, self.moved)
+            raise self._undo(undoing, pushed, trial.rollout, show, on_undone, trial) from error
+        if undoing is not None and failed:
+            raise self._undo(undoing, pushed, failed[0], show, on_undone) from error
+        raise self._not_rolled_out(pushed, error, stands) from error
+
+    def _not_rolled_out(self, pushed: Pushed, error: P2PError, stands: str) -> NotRolledOut:
+        """Return the error of a push whose wait has failed, and that undoes nothing."""
+        record, undoing = pushed.record, self._undoing
+        found = error.rollout if isinstance(error, RolloutFailed) else None
+        reason = error.reason if isinstance(error, RolloutFailed) else WaitFailure.BLOCKED
+        later = "" if self._later is None else self._later.described(found)
+        why_not = "" if undoing is None else undoing.why_not(found, record)
+        left = "".join(f". {one}" for one in (later, why_not) if one)
+        told, lines = f"{stands}. {error}{left}", error.lines
+        if found is not None and reason is WaitFailure.FAILED:
+            reason = WaitFailure.SUPERSEDED if later else reason
+            if lines and undoing is not None and undoing.job is not None:
+                cure = undoing.advice(found.name, may_pass=bool(later))
+                told, lines = shown(f"{stands}. {lines[0]}{left}. {cure}"), (*lines[:2], cure)
+        outcome = NotRolledOut(told, pushed, found, reason)
+        if lines:
+            what, where, cure = lines
+            outcome.lines = what, f"{where}. {stands}{left}", cure
+        return outcome
+
+    def _repair(self, undoing: Undoing, pushed: Pushed, failed: Sequence[Rollout]) -> Repair | None:
+        """Return the repair that this job makes in place of an undo, if one is due."""
+        if self._based is None or not self._based.is_own_name:
+            return None
+        calls = self._patiently, self._further, self._rewritten, undoing.advice
+        job = FailedJob(self._client, self._asked, self._based, pushed, *calls)
+        for one in failed or undoing.had_failed(pushed.rollouts, pushed.record):
+            repair = Repair(job, one, is_own=bool(failed))
+            with suppress(P2PError):  # the undo reports what is wrong with the trackers
+                if self._patiently(repair.is_due):
+                    return repair
+        return None
+
+    def _further(self, request: PushRequest) -> Push:
+        push = Push(self._peer, request, self._agent, cancel=self._event)
+        push._limit, push._limit_s, push._began_s = self._limit, self._limit_s, self._began_s
+        push._cancel, push._listed = self._cancel, self._listing if self._has_path else None
+        return push
+
+    def _left_s(self) -> float | None:
+        limit = self._limit
+        return None if limit is None else max(limit.left_s(), time_limits.TRACKERS_MIN_S)
+
+    def _waiter(
+        self, names: Sequence[str], version: int, later: LaterVersions | None = None
+    ) -> Waiter:
+        return Waiter(
+            self._client,
+            names,
+            self._limit,
+            version=version,
+            has_answered=True,
+            has_change=None if later is None else later.has_change,
+        )
+
+    def _watch(
+        self, record: FileRecord, show: Callable[[Rollout], object] | None, cancelled: str
+    ) -> tuple[tuple[Rollout, ...], P2PError | None]:
+        """Return the last state of each rollout, and the first error. A push that may undo goes on
+        watching its other releases, until one of them fails."""
+        names, undoing = self.moved, self._undoing
+        seen: dict[str, Rollout] = {}
+        first: P2PError | None = None
+        while names:
+            waiter, ended = self._waiter(names, record.version, self._later), None
+            try:
+                with self._interruptible(cancelled):
+                    waiter.run(show)
+            except Cancelled:
+                raise
+            except P2PError as error:
+                first = first or error
+                ended = error.rollout if isinstance(error, RolloutFailed) else None
+            seen |= {one.name: one for one in waiter.rollouts}
+            if undoing is None or ended is None or undoing.failed(seen.values(), record):
+                break
+            names = [one for one in names if one in undoing.own and one != ended.name]
+        return tuple(seen.values()), first
+
+    def _undo(
+        self,
+        undoing: Undoing,
+        pushed: Pushed,
+        failed: Rollout,
+        show: Callable[[Rollout], object] | None,
+        on_undone: Callable[[Undone], object] | None,
+        trial: FailedTrial | None = None,
+    ) -> NotRolledOut:
+        """Take the release back, or else that of the ``trial`` which has replaced it. Wait for the
+        hosts, and return the error that tells it all."""
+        record = pushed.record if trial is None else trial.withdrawal.record
+        way_back, restored = list[Rollout](), 0
+        said, stuck = undoing.said, list[str]()
+        stays = " and stays published" * (record == pushed.record)  # a trial may have dropped it
+        said += f"{pushed.record.versioned} is pushed{stays}", ownership.cause(failed)
+        said += [trial.state] if trial and trial.state else []
+        try:
+            undoing.undo_all(self.moved, record)
+            undoing.return_tags(self._request.tags, self.moved, record)
+            said += [trial.outcome] if trial and undoing.undone else []
+            if on_undone is not None:
+                for done in undoing.undone:
+                    on_undone(done)
+            for done in undoing.undone:
+                waiter = self._waiter([done.name], done.file.version)
+                try:
+                    with self._interruptible():
+                        waiter.run(show)
+                except Cancelled:
+                    raise
+                except P2PError as error:
+                    said.append("The rollback has not completed")
+                    stuck.append(str(error))
+                else:
+                    restored += 1
+                    said.append(f"The hosts of {done.name} run v{done.file.version}")
+                    said += filter(None, map(lost_servers, waiter.rollouts))
+                way_back += waiter.rollouts
+        except Cancelled as error:
+            look = quoted_command("rollout", failed.name)
+            told = ". ".join(
+                ["the push was cancelled during its undo", *said, *stuck, f"See {look}"]
+            )
+            raise Cancelled(shown(told)) from error
+        stuck += filter(None, [undoing.suspicion(failed.name)])
+        outcome = NotRolledOut(
+            shown(". ".join([*said, *stuck])), pushed, failed, WaitFailure.FAILED
+        )
+        outcome.undone, outcome.way_back = tuple(undoing.undone), tuple(way_back)
+        outcome.is_restored = 0 < restored == len(undoing.undone)
+        published, cause, *state = said
+        again = "repeat each of these pushes" if trial and trial.state else "push again"
+        cure = ". ".join(stuck) or f"Correct that and {again}" + f"; {published}" * bool(stays)
+        outcome.lines = cause, ". ".join(state), cure
+        return outcome
+
+    @contextmanager
+    def _interruptible(self, outcome: str = CANCELLED) -> Iterator[None]:
+        """Let a cancellation interrupt the block's reads from the trackers. Writes stay outside it,
+        so that a cancelled push knows what it has done."""
+        with cancellable(self._event) as (cancel, _), reading_until(cancel, outcome):
+            yield
+
+    @contextmanager
+    def _checking(self) -> Iterator[None]:
+        """Let both a cancellation and the time limit interrupt the checks that come before
+        hashing."""
+        with self._interruptible(), self._until_late() as late:
+            try:
+                yield
+            except (LocalError, Cancelled) as error:
+                if not (late.is_set() and self._is_late()):
+                    raise
+                base = " or the holders of its base" * (self._request.base is not None)
+                raise NotPushed(
+                    f"the time limit of {self._limit_s:g} s passed while the push waited for the "
+                    f"trackers{base}; nothing was published. Check them with 'p2p-cluster status'. "
+                    f"{MORE_TIME}"
+                ) from error
+
+    @contextmanager
+    def _until_late(self) -> Iterator[Cancel]:
+        """Calls to the trackers in this block raise :class:`LocalError` at the time limit."""
+        with interrupted_after(self._left_s()) as late:
+            yield late
+
+    def _check_cluster(self) -> None:
+        if not supports(self._client, Feature.COPIES):
+            raise Unsupported(
+                "push needs release 0.3.0 on all trackers; nothing was published. Until then use "
+                "'share' and 'place'"
+            )
+
+    def _release(self, version: FileRecord | None) -> Release:
+        request = self._request
+        if request.base is not None:
+            self._based = BasedRelease(self._peer, request, self._pause, self._check_result)
+            return self._based
+        if request.expect is None and not self._can_stage():
+            for tag in request.tags:  # that version is too old for wide tags as well
+                check_tags_allowed(Tag(request.bare_name, tag, 1), WIDE_TAGS_SINCE - 1)
+        elif version is None:
+            return Transaction(self._client, request, Terms(began=self._began))
+        return Unstaged(self._client, request, version)
+
+    def _pause(self, seconds: float) -> None:
+        self._cancel.wait(max(min(seconds, self._began_s + self._limit_s - time.monotonic()), 0))
+        if self._is_late():
+            raise NotPushed(f"the time limit has passed; nothing was published. {MORE_TIME}")
+
+    def _can_stage(self) -> bool:
+        with if_supported():
+            with suppress(TooFewHosts):  # they may be starting
+                self._client.check_push(self._request.bare_name, or_fewer=True)
+            return True
+        return False
+
+    def _list_agents(self) -> list[AgentRecord]:
+        self._agents = [*self._client.agents()]
+        return self._agents
+
+    def _find_agents(self) -> None:
+        """List the agents, and wait briefly for any that are starting. Raises :class:`NotPushed` if
+        too few may get a copy."""
+        copies, on = self._request.copies, self._request.on
+        while why := too_few(self._list_agents(), copies, on):
+            is_early = time.monotonic() < self._began_s + STARTING_S
+            if not (is_early or is_worth_waiting(self._agents, copies, on)) or self._is_late():
+                raise NotPushed(why)
+            self._cancel.wait(POLL_S)
+
+    def _with_hosts(self, call: Callable[[], _T]) -> _T:
+        """Repeat a call that the trackers refuse for too few hosts, while an agent may be
+        restarting. Raises :class:`NotPushed` if the refusal stands."""
+        shortage = Shortage(self._request.copies, self._request.on)
+        while True:
+            try:
+                return call()
+            except TooFewHosts as error:
+                remedy = shortage.next(self._list_agents())
+                if remedy is Remedy.GIVE_UP or self._is_late():
+                    raise NotPushed(error.message) from None
+            if remedy is Remedy.WAIT:
+                self._cancel.wait(POLL_S)
+
+    @property
+    def _local(self) -> str:
+        """The peer id of this machine's agent; empty if none answers."""
+        return str(self._about_local.get("peer", ""))
+
+    def _apart(self) -> str:
+        """Return the id of this machine's agent, so that the trackers choose it last. The result is
+        empty if the other agents are too few."""
+        others = {one.peer for one in takers(self._agents, self._request.on)} - {self._local}
+        return "" if len(others) < (self._request.copies or 0) else self._local
+
+    def _check_signer(self) -> str:
+        """Return a warning if some hosts may refuse this push's signer, and raise
+        :class:`NotPushed` if all are known to.
+
+        The trackers cannot know whom a host's owner trusts, so in doubt the hosts decide. The check
+        is repeated briefly, because a host may have accepted the key a moment ago.
+        """
+        request = self._request
+        self._signer_refusal = self._client.signer_refusal(request.name, request.tags) or ""
+        while self._signer_refusal:
+            refusal = checks.refusal_of_stranger(self._client, request)
+            if request.ask_hosts or not refusal.is_certain:
+                warning = f"some hosts may refuse this version: {self._signer_refusal}"
+                return warning if refusal.is_likely else ""
+            if time.monotonic() >= self._began_s + STARTING_S or self._is_late():
+                raise NotPushed(
+                    f"nothing was published: {self._signer_refusal.rstrip('.')}. If the hosts "
+                    f"accept this key already, push with --ask-hosts (ask_hosts=True)"
+                )
+            self._cancel.wait(POLL_S)
+        return ""
+
+    def _serve(
+        self, listing: Listing, version: FileRecord | None, on_hashed: HashProgress | None
+    ) -> tuple[NewFile, Callable[[], str]]:
+        """Hash and serve. Returns the content, and a call that says how its files have changed."""
+
+        def progress(done: int, total: int) -> None:
+            if self._is_late():
+                raise NotPushed(
+                    f"the time limit of {self._limit_s:g} s passed while the files were hashed; "
+                    f"nothing was published. {MORE_TIME}"
+                )
+            if on_hashed is not None:
+                on_hashed(done, total)
+
+        self._peer.listen()  # fail before hashing, which takes long
+        piece_bytes = given.piece_bytes if (given := version or self._based) else None
+        try:
+            scanned = hashed(listing, self._request.rehash, progress, piece_bytes)
+        except LocalError as error:
+            if not was_written_to(listing):
+                raise
+            raise LocalError(f"{error}; nothing was published. {WHEN_WRITTEN}") from error
+        manifest = scanned.manifest
+        if version is not None:
+            check_holds(version, scanned)
+        encoded = scanned.encoded or manifest.encode()
+        content = content_id(encoded)
+        if self._based is not None:
+            self._based.add(scanned)
+        else:
+            self._served, service = content, self._peer.sources.service
+            self._patiently(lambda: service.serve(scanned, self._withdrawn.append, holder=self))
+            pushed_files.remember(content, scanned)
+            if version is None and manifest.size >= BYTES_MIN:  # an old version is no base
+                self._base = self._base_of(scanned, content)
+        numbers = manifest.size, len(encoded), manifest.piece_bytes
+        file = NewFile(self._request.bare_name, content, *numbers)
+        return file, self._rewritten if self._listed else lambda: change_since(listing, manifest)
+
+    def _rewritten(self) -> str:
+        """Say so if a listed file was changed or removed. New files do not count."""
+        is_changed = self._has_path and was_written_to(self._listing)
+        return f"a file of {self._listing.top} has changed" if is_changed else ""
+
+    def _base_of(self, scanned: Scanned, content: bytes) -> LeftBase:
+        name, previous = self._request.bare_name, None
+        with self._interruptible(), self._until_late(), suppress(P2PError):
+            previous = self._patiently(lambda: self._client.lookup(name))
+        return LeftBase(scanned, content, name, previous, self._about_local, self._is_over)
+
+    def _is_over(self) -> bool:
+        return self._cancel.is_set() or time.monotonic() >= self._began_s + self._limit_s
+
+    def _held(
+        self, release: Release, found: VersionCopies, show: Callable[[VersionCopies], object]
+    ) -> Iterator[VersionCopies]:
+        """Wait, and yield each time the copies exist. Ends only by an error."""
+        waiting = Waiting(found, time.monotonic(), self._began_s + self._limit_s)
+        shortage: Shortage | None = None
+        while True:
+            show(found)
+            self._check_cancelled()
+            decision = waiting.next(found, time.monotonic(), "".join(self._withdrawn[:1]))
+            if decision.step is Step.COMMIT:
+                yield found
+                if self._is_late():
+                    raise NotPushed(f"the time limit has passed; {release.left}. {MORE_TIME}")
+            if decision.lacks_hosts and not self._is_late():
+                shortage = shortage or self._shortage(found)
+            elif decision.step is Step.ABORT:
+                raise self._failure(release, found, decision)
+            else:
+                shortage = None
+            waited_s = time.monotonic() - self._began_s
+            self._cancel.wait(poll_s(waited_s) if shortage is None else POLL_S)
+            with self._until_late() as late:
+                try:
+                    remedy = None if shortage is None else shortage.next(self._list_agents())
+                    if remedy is Remedy.GIVE_UP:
+                        raise self._failure(release, found, decision)
+                    if remedy is Remedy.TRY_AGAIN:
+                        with suppress(TooFewHosts):  # the next answer shows the same
+                            release.choose_again(self._apart(), time.monotonic())
+                    found = self._with_hosts(lambda: release.poll(time.monotonic()))
+                except (Unavailable, OutcomeUnknown, LocalError) as error:
+                    if isinstance(error, LocalError) and not late.is_set():
+                        raise
+                    _log.info("cannot ask the trackers for copies: %s", error)
+                    shortage = None  # they may not have chosen again
+
+    def _shortage(self, found: VersionCopies) -> Shortage:
+        """Start tracking a lack of hosts. If a host has left, the trackers will be asked to choose
+        again: they replace a failed host at once, but one that leaves only later."""
+        request = self._request
+        has_left = len(found.hosts) < found.wanted
+        tried = None if has_left else takers(self._agents, request.on)
+        return Shortage(request.copies, request.on, tried)
+
+    def _failure(self, release: Release, found: VersionCopies, decision: Decision) -> NotPushed:
+        admit = self._signer_refusal or ADMIT
+        cure = decision.cure.replace(ADMIT, admit[0].upper() + admit[1:])
+        if self._based is not None:
+            cure = cure.replace(REACHABLE, f"{NO_BASE}. {REACHABLE}")
+        staying = taking_the_room(self._client, self._request.bare_name, found.hosts)
+        return not_held(found, decision._replace(cure=cure), release.what, release.left, staying)
+
+    def _is_late(self) -> bool:
+        """Return whether the push's time limit has passed. Raises :class:`Cancelled` if the push
+        was cancelled."""
+        self._check_cancelled()
+        return time.monotonic() >= self._began_s + self._limit_s
+
+    def _check_cancelled(self) -> None:
+        if self._cancel.is_set():
+            raise Cancelled(CANCELLED)
+
+
+def _local_agent(named: str | None, answer_s: float) -> dict[str, Any]:
+    """Return what this machine's agent says about itself, or an empty dict if none answers."""
+    for place in sockets_of(named):
+        try:
+            return OptionalAgent(place, answer_s=answer_s).about()
+        except AgentFailed:
+            continue
+    return {}

@@ -1,0 +1,125 @@
+"""Pushes without staging, so the version is published before its copies exist. This serves trackers
+before release 0.4.0, pushes of ``NAME@vN``, and what only cluster version 9 can stage."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from peer.fleet.pushing.keeping import set_after_push, widen_retention
+from peer.fleet.pushing.request import COPIES, PushRequest
+from tracker_raft.client import TrackerClient
+from tracker_raft.client.calls.omitted import OMITTED
+from tracker_raft.errors import Conflict
+from tracker_raft.fleet.client.calls.copies import VersionCopies
+from tracker_raft.protocol.commands import VERSIONS_KEPT_MAX, FileRecord, NewFile
+
+ASK_S: Final = 5.0
+
+
+class Unstaged:
+    """A :class:`~peer.fleet.pushing.run.Release` that publishes first, and moves the tags once the
+    copies exist. ``version`` is given if it exists already."""
+
+    commits_keep = False
+
+    def __init__(
+        self,
+        client: TrackerClient,
+        request: PushRequest,
+        version: FileRecord | None,
+        inherited: str = "",
+        copies: int = COPIES,
+    ) -> None:
+        self._inherited, self._copies = inherited, copies
+        self._client, self._request, self._record = client, request, version
+        self._at_start: dict[str, int] = {}
+        self.is_newest = self.is_created = version is None
+
+    @property
+    def what(self) -> str:
+        return self._request.name if self._record is None else self._record.versioned
+
+    @property
+    def left(self) -> str:
+        tags = self._request.tags
+        if len(tags) == 1:
+            return f"the tag {tags[0]} was not moved"
+        return "no tag was moved" if tags else "the version stays published"
+
+    def check(self) -> None:
+        """Do nothing, because the trackers cannot check such a push beforehand."""
+
+    def begin(self, file: NewFile, apart: str, now_s: float) -> VersionCopies:
+        self._open(file)
+        return self._keep(apart)
+
+    def publish(self, file: NewFile) -> tuple[FileRecord, dict[str, int], str]:
+        """Publish the version, move the tags and set the retention, without asking for copies."""
+        if (keep := self._request.keep) is not None:
+            widen_retention(self._client, file.name, keep or VERSIONS_KEPT_MAX)
+        self._open(file)
+        record, before, warning = self.commit()
+        warnings = warning, set_after_push(self._client, record, keep)
+        return record, before, ". ".join(filter(None, warnings))
+
+    def _open(self, file: NewFile) -> None:
+        if self._record is None:
+            self._record = self._client.publish(
+                file.name,
+                content=file.content,
+                size=file.size,
+                manifest_bytes=file.manifest_bytes,
+                piece_bytes=file.piece_bytes,
+                replace=True,
+                meta=self._request.meta or None,
+            ).file
+        self._at_start = self._tagged()
+
+    def choose_again(self, apart: str, now_s: float) -> None:
+        self._keep(apart)
+
+    def _keep(self, apart: str) -> VersionCopies:
+        request = self._request
+        return self._client.keep(
+            self.what,
+            request.copies or self._copies,
+            OMITTED if request.on is None else request.on,
+            apart=apart,
+            or_fewer=request.copies is None,
+            check=True,
+            inherited=self._inherited,
+        )
+
+    def poll(self, now_s: float) -> VersionCopies:
+        return self._client.copies(self.what, deadline_s=ASK_S)
+
+    def commit(self) -> tuple[FileRecord, dict[str, int], str]:
+        """Move the tags to the version. If a newer release has taken any of them meanwhile, move
+        none and raise :class:`Conflict`."""
+        record, client = self._record, self._client
+        assert record is not None
+        now = self._tagged()
+        for tag, version in now.items():
+            if version != self._at_start[tag] and version > record.version:
+                raise Conflict(
+                    f"{record.versioned} is held, but {record.name}@{tag} was moved to the newer "
+                    f"v{version} meanwhile and stays there. To move it back, use 'p2p-cluster tag'"
+                )
+        warnings = [client.tag_warning(record.name, tag, record.version) for tag in now]
+        before = {
+            tag: client.tag(record.name, tag, record.version, expected=version).before
+            for tag, version in now.items()
+        }
+        return record, before, next(filter(None, warnings), "")
+
+    def finish(self) -> None:
+        """Do nothing, because the trackers remember no such push."""
+
+    def abort(self) -> None:
+        """Do nothing. The version stays published, and a repeated push continues with it."""
+
+    def _tagged(self) -> dict[str, int]:
+        """Return the version that each of the push's tags points to now, or 0 for none."""
+        tags = self._request.tags
+        found = dict(self._client.lookup(self._request.bare_name).tags) if tags else {}
+        return {tag: found.get(tag, 0) for tag in tags}

@@ -1,0 +1,194 @@
+"""Reads what is in a store. Changes nothing."""
+
+from __future__ import annotations
+
+import os
+import stat
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
+
+from peer.content.manifest import Manifest, content_id, decode
+from peer.files.hash_cache import same_but_change_time, stamps_of
+from peer.files.scan import Scanned, SourceFile
+from peer.fleet.store.file_times import is_marked, state_of
+from peer.fleet.store.files import ContentFiles, file_keys, files_of
+from peer.fleet.store.layout import ContentDirectory, StoreLayout
+from tracker_raft.support.structs import dataclass
+
+
+@dataclass(frozen=True, slots=True)
+class StoredContent:
+    """One content of the store."""
+
+    content: bytes
+    size: int
+    """The total size of the content's files. Other contents may share some of them."""
+    names: tuple[str, ...]
+    """The names by which the content was asked for."""
+    used_s: float
+    """When the content was last used, on the wall clock."""
+    verified_s: float
+    """When the whole content was last verified. 0 means never."""
+    pinned: bool
+    placed: bool
+
+
+class StoredFile(SourceFile):
+    """A file of the store. A hard link to it changes its change time, and the store may date it
+    again. Neither makes it another file."""
+
+    __slots__ = ("state",)
+
+    def __init__(self, path: str, found: os.stat_result) -> None:
+        super().__init__(path, found.st_size, found.st_mtime_ns, stamps_of(found))
+        self.state = state_of(found)
+
+    def check(self, found: os.stat_result) -> None:
+        if state_of(found) == self.state:
+            return
+        if self.stamps is None or not same_but_change_time(stamps_of(found), self.stamps):
+            super().check(found)
+
+
+class Inventory:
+    """Reads the manifests and checks the files that a store has on disk. Its methods raise
+    :class:`OSError`."""
+
+    def __init__(self, layout: StoreLayout) -> None:
+        self._layout = layout
+        self._known: dict[bytes, ContentFiles] = {}
+        """The files of each content whose manifest was read. They never change."""
+        self._last: tuple[bytes, Manifest, Sequence[bytes]] | None = None
+        """The manifest that was used last, with its content id and the keys of its files. A fetch
+        needs them many times, and decoding takes a second for 100,000 files."""
+        self._refused: dict[bytes, tuple[int, ...] | None] = {}
+        """The states of damaged files that could not be set aside; None for a missing one."""
+        self._vouched: dict[bytes, tuple[int, ...] | None] = {}
+        """The states of the files that were hashed and are intact, but whose modification time
+        could not be reset."""
+
+    def describe(self, entry: ContentDirectory, placed: Container[bytes]) -> StoredContent:
+        used_s = entry.used_s()
+        return StoredContent(
+            entry.content,
+            self.files(entry).size,
+            entry.names(),
+            used_s,
+            entry.verified_s(),
+            entry.is_pinned(),
+            entry.content in placed,
+        )
+
+    def manifest(self, entry: ContentDirectory) -> tuple[Manifest, bytes] | None:
+        """The manifest of a content, and its encoding; None if it is missing or damaged."""
+        encoded = entry.disk.read(entry.manifest)
+        if encoded is None or content_id(encoded) != entry.content:
+            return None
+        if (last := self._last) is not None and last[0] == entry.content:
+            return last[1], encoded
+        manifest = decode(encoded)
+        self.remember(entry.content, manifest)
+        return manifest, encoded
+
+    def remember(self, content: bytes, manifest: Manifest) -> None:
+        """Cache ``manifest`` as that of ``content``, because it is needed next."""
+        self._last = content, manifest, file_keys(manifest)
+
+    def keys(self, manifest: Manifest) -> Sequence[bytes]:
+        """The key of each file, in the order of the manifest."""
+        last = self._last
+        return last[2] if last is not None and last[1] is manifest else file_keys(manifest)
+
+    def files(self, entry: ContentDirectory) -> ContentFiles:
+        """The files of a content; none if its manifest is missing or damaged."""
+        known = self._known.get(entry.content)
+        if known is None:
+            found = self.manifest(entry)
+            if found is None:
+                return ContentFiles(0, {})
+            known = self._known[entry.content] = files_of(found[0], self.keys(found[0]))
+        return known
+
+    def forget(self, content: bytes) -> None:
+        """Free the memory for a content that was removed."""
+        self._known.pop(content, None)
+        self._last = None
+
+    def find(self, entry: ContentDirectory) -> Scanned | None:
+        """A content with all of its files; None if one is missing."""
+        found = self.manifest(entry)
+        if found is None:
+            return None
+        manifest, encoded = found
+        sources = []
+        for source in self.sources(manifest):
+            if source is None:
+                return None
+            sources.append(source)
+        return Scanned(manifest, tuple(sources), encoded)
+
+    def sources(self, manifest: Manifest) -> Iterator[StoredFile | None]:
+        """Yield the stored file for each entry of ``manifest``, or None where it is missing or may
+        have been modified."""
+        for file, key in zip(manifest.files, self.keys(manifest), strict=True):
+            yield self.file(key, file.size)
+
+    def file(self, key: bytes, size: int) -> StoredFile | None:
+        """A file, as it was stored; None if it is missing, or may have been written to."""
+        found = self.candidate(key, size)
+        if found is None or found.state == self._refused.get(key):
+            return None
+        if not is_marked(found.mtime_ns) and found.state != self._vouched.get(key):
+            return None
+        self._refused.pop(key, None)  # another process has repaired it
+        return found
+
+    def candidate(self, key: bytes, size: int) -> StoredFile | None:
+        """Return the stored file with this key if it has the right size, whatever its modification
+        time."""
+        path = self._layout.file(key)
+        found = self.look(path, size)
+        return None if found is None else StoredFile(path, found)
+
+    def look(self, path: str, size: int) -> os.stat_result | None:
+        """The status of a regular file of this size, if there is one."""
+        try:
+            found = self._layout.disk.stat(path)
+        except (FileNotFoundError, NotADirectoryError):
+            return None
+        return found if found.st_size == size and stat.S_ISREG(found.st_mode) else None
+
+    def has(self, key: bytes, size: int) -> bool:
+        """Return whether the store has an unmodified file with this key and size."""
+        if key in self._refused or key in self._vouched:
+            return self.file(key, size) is not None
+        found = self.look(self._layout.file(key), size)
+        return found is not None and is_marked(found.st_mtime_ns)
+
+    def refuse(self, damaged: Mapping[bytes, StoredFile | None]) -> None:
+        """Do not use these files, although they stay on disk."""
+        for key, one in damaged.items():  # one that is refused already looks missing
+            self._refused[key] = one.state if one else self._refused.get(key)
+
+    def accept(self, keys: Iterable[bytes]) -> None:
+        """Undo :meth:`refuse` for these files, because they are intact again or have been set
+        aside."""
+        for key in keys:
+            self._refused.pop(key, None)
+
+    def refuses(self, files: ContentFiles) -> bool:
+        return any(key in files.by_key for key in [*self._refused])
+
+    def vouch(self, key: bytes, file: StoredFile) -> None:
+        """Trust this verified file, although its modification time suggests a write."""
+        self._vouched[key] = file.state
+
+    def missing_bytes(self, files: ContentFiles) -> int:
+        """Bytes of the files that are not here."""
+        return sum(files.by_key.values()) - sum(self.present(files.by_key).values())
+
+    def present(self, sizes: Mapping[bytes, int]) -> dict[bytes, int]:
+        """Return the entries of ``sizes`` whose files the store has."""
+        absent = self._layout.absent(sizes)
+        return {
+            key: size for key, size in sizes.items() if key not in absent and self.has(key, size)
+        }

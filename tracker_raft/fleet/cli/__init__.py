@@ -1,0 +1,6 @@
+"""The commands on placements, agents and rollouts. :mod:`tracker_raft.cli.group` lists them.
+
+:mod:`.placements`, :mod:`.rollout` and :mod:`.drain` have the commands. :mod:`.agents_wait` waits
+for ``agents --wait``, and :mod:`.history` prints the releases for ``rollout --history``.
+:mod:`.kubernetes` has the commands of the chart's containers.
+"""

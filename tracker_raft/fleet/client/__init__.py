@@ -1,0 +1,15 @@
+"""The fleet's methods of :class:`~tracker_raft.TrackerClient`, and what judges their replies.
+
+:mod:`.calls` has the methods. The other modules serve them and the commands:
+
+* :mod:`.rollout_wait` decides when a wait for a rollout ends, and :mod:`.old_failures` which
+  failures predate that wait. :mod:`.undo` decides to which version a rollout can go back.
+  :mod:`.staying` says why versions stay on a host.
+* :mod:`.verdict` gives the state of a rollout, and its remedy.
+* :mod:`.rollout_pages` reads a large rollout a page at a time.
+* :mod:`.agent_replies` has what only an agent reads in a reply.
+* :mod:`.stragglers` names the hosts that hold up a wait, and :mod:`.absences` absent servers.
+* :mod:`.crash_loops` finds agents that keep restarting, and :mod:`.drain_loops` does so in a drain.
+* :mod:`.history` says what the releases of a name mean for one version.
+* :mod:`.shortfalls` finds versions that have too few copies.
+"""

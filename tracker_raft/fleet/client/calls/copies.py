@@ -1,0 +1,389 @@
+"""Copies: which agents hold a version, and which must."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from contextlib import suppress
+from functools import partial
+from typing import Any
+
+from tracker_raft.client.calls.decode import count_of, flag_of, read_reply
+from tracker_raft.client.calls.omitted import OMITTED, narrowing
+from tracker_raft.client.calls.pages import check_advance, pages
+from tracker_raft.client.references import Reference, check_prefix, reference_of
+from tracker_raft.client.results import AgentRecord, RolloutHost
+from tracker_raft.client.transport.call import Reply
+from tracker_raft.errors import NotFound
+from tracker_raft.fleet.client.calls.placements import ordered_selector, rollout_host
+from tracker_raft.protocol import commands
+from tracker_raft.protocol.commands import AgentState, FileRecord, RolloutState, check_content
+from tracker_raft.support.arguments import (
+    Duration,
+    Selector,
+    Size,
+    in_bytes,
+)
+from tracker_raft.support.as_json import AsJson
+from tracker_raft.support.structs import dataclass
+
+PAGE = 500
+
+
+@dataclass(frozen=True, slots=True)
+class VersionCopies(AsJson):
+    """The agents that should hold one version, and those that have it verified and synced to
+    disk."""
+
+    file: FileRecord
+    wanted: int
+    """The number of copies that were asked for. 0 means that the version is not kept."""
+    held: int
+    """How many of :attr:`hosts` hold the version."""
+    hosts: tuple[RolloutHost, ...]
+    """The agents that are chosen to keep the version. One that fails stays listed until others hold
+    it."""
+    holders: tuple[str, ...]
+    """The peer ids of the first 100 agents that hold the version, chosen or not."""
+    apart: str = ""
+    checked: tuple[str, ...] = ()
+    """The peer ids of those that are :attr:`held`, and that hash their copies again for a push."""
+    on: str = ""
+    """The labels that the chosen agents must have. Only :meth:`~CopyCalls.copies` reads them."""
+
+    @property
+    def is_complete(self) -> bool:
+        return 0 < self.wanted <= self.held
+
+    @property
+    def obstacle(self) -> str:
+        """Why the version will not get its wanted copies unless something changes. It is empty if
+        nothing is in the way."""
+        failed = sum(host.state is RolloutState.FAILED for host in self.hosts)
+        if not self.wanted:
+            return "it is not kept"
+        if not self.hosts:
+            return "no agent matches"
+        if len(self.hosts) < self.wanted:
+            return f"{self.wanted} copies are wanted, but the agents can keep {len(self.hosts)}"
+        if self.held < self.wanted and self.held + failed == len(self.hosts):
+            return f"{failed} of {len(self.hosts)} hosts failed"
+        return ""
+
+
+@dataclass(frozen=True, slots=True)
+class MissingCopies(AsJson):
+    """A kept version with fewer copies than wanted."""
+
+    name: str
+    version: int
+    wanted: int
+    held: int
+
+
+@dataclass(frozen=True, slots=True)
+class HeldCopies(AsJson):
+    """The copies of one agent, as the trackers count them."""
+
+    revision: int
+    run: int
+    contents: frozenset[bytes]
+    needed: frozenset[bytes]
+    """The content ids that the agent may not evict now."""
+
+
+@dataclass(frozen=True, slots=True)
+class Draining(AsJson):
+    """The progress of a drain, which moves the needed copies off a host."""
+
+    host: str
+    agents: tuple[str, ...]
+    """The peer ids of the host's live agents."""
+    needed: tuple[str, ...]
+    """The versions that would have too few copies without this host, as ``NAME@vN``."""
+    unknown: tuple[str, ...]
+    """Agents whose copies are not known: they have just started, or run release 0.2.0."""
+    backed_up: int = 0
+    """The number of versions that only this host has, and that the latest backup's names and tags
+    point at. They do not hold up the drain, and may not move."""
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether the host can be switched off. Nothing is known of one that is gone already."""
+        return bool(self.agents) and not self.needed and not self.unknown
+
+
+class CopyCalls:
+    """The methods of :class:`~tracker_raft.client.TrackerClient` for copies. They need cluster
+    version 4: until all trackers run release 0.3.0, writes are refused."""
+
+    call: Callable[..., Reply]
+    agents: Callable[..., Iterator[AgentRecord]]
+
+    def keep(
+        self,
+        name: Reference,
+        copies: int = 2,
+        on: Selector = OMITTED,
+        *,
+        apart: str = "",
+        or_fewer: bool = False,
+        check: bool = False,
+        inherited: str = "",
+        deadline_s: Duration | None = None,
+    ) -> VersionCopies:
+        """Tell agents to keep copies of one version for as long as it exists.
+
+        The call replaces earlier requests for that version.
+
+        Args:
+            name: ``NAME``, ``NAME@TAG`` or ``NAME@vN``. The request stays with the version that it
+                points at now.
+            copies: How many agents keep the version. 0 ends the request.
+            on: Labels that the agents must have, as ``{"gpu": "h200"}`` or ``"gpu=h200,zone=a"``.
+                Omit it for all agents.
+            apart: The peer id of an agent that gets a copy only if no other agent can.
+            or_fewer: Require only as many copies as there are agents now, and at least one. Agents
+                that join later get the other copies.
+            check: Have the agents hash the copies that they hold already, before those count
+                again. Trackers before cluster version 9 ignore it.
+            inherited: The numbers of the files that a check may skip, as runs such as ``0-3,5-9``.
+            deadline_s: The time for the whole call with its retries, such as ``"30s"``. None uses
+                the default of the client.
+
+        Returns:
+            The wanted and the present copies of the version.
+
+        Raises:
+            NotFound: The name or version does not exist.
+            BadRequest: An argument is invalid.
+            Unavailable: No tracker answered, or the cluster has no leader.
+            OutcomeUnknown: The reply was lost, so the change may have happened.
+
+        Example:
+            >>> kept = client.keep("models/a@v3", 3, on={"zone": "a"})
+        """
+        name = reference_of(name)
+        selector = ordered_selector(narrowing("on", on, "for any agents"))
+        operation = commands.KeepVersion(name, copies, selector, apart, or_fewer, check, inherited)
+        return read_reply(operation, self.call(operation, deadline_s=deadline_s), _copies)
+
+    def copies(self, name: Reference, *, deadline_s: Duration | None = None) -> VersionCopies:
+        """Read which agents keep a version.
+
+        Args:
+            name: ``NAME``, ``NAME@TAG``, ``NAME@vN`` or a record.
+            deadline_s: The time for the whole call with its retries, such as ``"30s"``. None uses
+                the default of the client.
+
+        Returns:
+            The wanted and the present copies of the version.
+
+        Raises:
+            NotFound: The name or version does not exist.
+            BadRequest: An argument is invalid.
+            Unavailable: No tracker answered, or the cluster has no leader.
+
+        Example:
+            >>> print(client.copies("models/a@stable"))
+        """
+        name = reference_of(name)
+        operation = commands.ReadCopies(name)
+        return read_reply(operation, self.call(operation, deadline_s=deadline_s), _copies)
+
+    def missing_copies(
+        self, prefix: str = "", *, deadline_s: Duration | None = None
+    ) -> Iterator[MissingCopies]:
+        """Iterate over the kept versions that have too few copies. ``deadline_s`` applies to each
+        page."""
+        check_prefix(prefix)
+        call = partial(self.call, deadline_s=deadline_s)
+        make = partial(commands.ReadMissingCopies, prefix, limit=PAGE)
+        for _, page in pages(call, make, "versions", _missing, _key_of):
+            yield from page
+
+    def drain(
+        self, host: str, *, undo: bool = False, deadline_s: Duration | None = None
+    ) -> Draining:
+        """Move the needed copies from a host to other agents, and give the host no new copies.
+
+        The call does not wait for the move. :meth:`draining` shows the progress.
+
+        Args:
+            host: A host name or a peer id.
+            undo: End the drain, so that the host gets copies again.
+            deadline_s: The time for each request. None uses the default of the client.
+
+        Returns:
+            The state of the drain.
+
+        Raises:
+            NotFound: No agent has this host name or peer id.
+            BadRequest: An argument is invalid.
+            Unavailable: No tracker answered, or the cluster has no leader.
+            OutcomeUnknown: The reply was lost, so the change may have happened.
+
+        Example:
+            >>> state = client.drain("gpu2")
+        """
+        self.call(commands.Drain(host, undo), deadline_s=deadline_s)
+        return self.draining(host, rescue=not undo, deadline_s=deadline_s)
+
+    def draining(
+        self, host: str, *, rescue: bool = False, deadline_s: Duration | None = None
+    ) -> Draining:
+        """Return which copies on ``host`` the cluster still needs. With ``rescue``, also
+        :meth:`keep` one copy of each tagged or placed version that only this host has."""
+        live = (one for one in self.agents(deadline_s=deadline_s) if one.state is AgentState.LIVE)
+        peers = tuple(one.peer for one in live if host in (one.peer, one.host))
+        needed, unknown = dict[str, bool](), list[str]()
+        backed_up = 0
+        for peer in peers:
+            try:
+                for rows, count in self._needed(peer, deadline_s):
+                    needed.update(rows)
+                    backed_up += count
+            except NotFound:
+                unknown.append(peer)
+        for name, is_planned in needed.items():
+            if rescue and not is_planned:
+                with suppress(NotFound):  # removed a moment ago
+                    self.keep(name, 1, deadline_s=deadline_s)
+        return Draining(host, peers, tuple(sorted(needed)), tuple(unknown), backed_up)
+
+    def _needed(
+        self, peer: str, deadline_s: Duration | None
+    ) -> Iterator[tuple[list[tuple[str, bool]], int]]:
+        after = b""
+        while True:
+            operation = commands.ReadNeededCopies(peer, after)
+            reply = self.call(operation, deadline_s=deadline_s)
+            rows, after, backed_up = read_reply(operation, reply, _needed_page)
+            yield rows, backed_up
+            if not after:
+                return
+            check_advance(operation, reply, (operation.after,), (after,))
+
+    # -- for agents -------------------------------------------------------------------------------
+
+    def held_copies(
+        self,
+        peer: str,
+        *,
+        room_for: bytes = b"",
+        last_resort: bool = False,
+        deadline_s: Duration | None = None,
+    ) -> HeldCopies:
+        """Return the copies that the trackers count for ``peer``, an agent of this user. Raises
+        :class:`NotFound` unless it is registered."""
+
+        def make(after: str = "") -> commands.ReadHeldCopies:
+            return commands.ReadHeldCopies(peer, bytes.fromhex(after), room_for, last_resort)
+
+        call = partial(self.call, deadline_s=deadline_s)
+        found = [*pages(call, make, "copies", _held, lambda row: (row[0].hex(),))]
+        rows = dict(row for _, page in found for row in page)
+        # That of the first page: a report is refused if the list has changed since.
+        revision, run = read_reply(
+            make(), found[0][0], lambda body: (count_of(body, "revision"), count_of(body, "run"))
+        )
+        return HeldCopies(revision, run, frozenset(rows), frozenset(filter(rows.get, rows)))
+
+    def report_copies(
+        self,
+        peer: str,
+        revision: int,
+        held: Sequence[bytes],
+        lost: Sequence[bytes],
+        room_bytes: Size,
+        ready: bytes,
+        *,
+        checked: Sequence[tuple[bytes, int]] | None = None,
+        deadline_s: Duration | None = None,
+    ) -> tuple[int, frozenset[bytes]]:
+        """Report the contents that agent ``peer`` has gained (``held``) and ``lost`` since
+        ``revision``. ``checked`` has the checks that it has passed, if it can check.
+
+        Return the next revision, and the contents of ``held`` that were refused because of a limit.
+        Raises :class:`Conflict` if the trackers have another revision, and :class:`NotFound`.
+        """
+        room_bytes = in_bytes(room_bytes)
+        fields = tuple(held), tuple(lost), room_bytes, ready, checked is not None
+        operation = commands.ReportCopies(peer, revision, *fields, tuple(checked or ()))
+        return read_reply(
+            operation,
+            self.call(operation, deadline_s=deadline_s),
+            lambda body: (count_of(body, "revision"), _contents(body["refused"])),
+        )
+
+    def report_failures(
+        self,
+        peer: str,
+        failures: Mapping[bytes, str],
+        *,
+        codes: Mapping[bytes, str] | None = None,
+        deadline_s: Duration | None = None,
+    ) -> None:
+        """Replace the list of the contents that agent ``peer`` cannot get, each with the reason.
+        ``codes`` is as in :meth:`report_agent`.
+
+        Needs cluster version 5. Raises :class:`NotFound` unless the agent is registered.
+        """
+        operation = commands.ReportFailures(
+            peer, tuple(sorted(failures.items())), tuple((codes or {}).items())
+        )
+        self.call(operation, deadline_s=deadline_s)
+
+    def release_copies(
+        self,
+        peer: str,
+        contents: Collection[bytes],
+        *,
+        room_for: bytes = b"",
+        last_resort: bool = False,
+        only_duplicates: bool = False,
+        deadline_s: Duration | None = None,
+    ) -> frozenset[bytes]:
+        """Ask whether an agent may evict these contents. Returns those that must stay."""
+        asked, needed = sorted(contents), set[bytes]()
+        for start in range(0, len(asked), commands.CONTENTS_MAX):
+            some = tuple(asked[start : start + commands.CONTENTS_MAX])
+            operation = commands.ReleaseCopies(peer, some, room_for, last_resort, only_duplicates)
+            reply = self.call(operation, deadline_s=deadline_s)
+            needed |= read_reply(operation, reply, lambda body: _contents(body["needed"]))
+        return frozenset(needed)
+
+
+def _contents(values: Sequence[object]) -> frozenset[bytes]:
+    return frozenset(check_content("content", value) for value in values)
+
+
+def _copies(body: dict[str, Any]) -> VersionCopies:
+    return VersionCopies(
+        FileRecord.from_wire(body["file"]),
+        count_of(body, "wanted"),
+        count_of(body, "held"),
+        tuple(map(rollout_host, body["hosts"])),
+        tuple(map(commands.check_peer, body["holders"])),
+        str(body["apart"]),
+        tuple(map(commands.check_peer, body.get("checked", ()))),
+        str(body.get("on", "")),
+    )
+
+
+def _missing(row: dict[str, Any]) -> MissingCopies:
+    counts = (count_of(row, key) for key in ("version", "wanted", "held"))
+    return MissingCopies(str(row["name"]), *counts)
+
+
+def _key_of(one: MissingCopies) -> tuple[str]:
+    return (f"{one.name}@v{one.version}",)
+
+
+def _held(row: dict[str, Any]) -> tuple[bytes, bool]:
+    return check_content("content", row["content"]), flag_of(row, "needed")
+
+
+def _needed_page(body: dict[str, Any]) -> tuple[list[tuple[str, bool]], bytes, int]:
+    rows = [(str(row["name"]), flag_of(row, "planned")) for row in body["copies"]]
+    after = check_content("after", body["after"]) if body["after"] else b""
+    return rows, after, int(body.get("backed_up", 0))

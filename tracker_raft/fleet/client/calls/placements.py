@@ -1,0 +1,527 @@
+"""Placements and agents: which hosts should have which names."""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from functools import partial
+from typing import Any
+
+from tracker_raft.client.calls.decode import count_of, learn_tickets, milliseconds, read_reply
+from tracker_raft.client.calls.omitted import OMITTED, narrowing
+from tracker_raft.client.calls.pages import pages
+from tracker_raft.client.features import Feature, is_too_old, soaks_too_early, supports
+from tracker_raft.client.references import Reference, placed_reference, reference_of
+from tracker_raft.client.results import (
+    AgentRecord,
+    Assignment,
+    Assignments,
+    Placement,
+    Rollout,
+    RolloutHost,
+)
+from tracker_raft.client.transport.call import Reply
+from tracker_raft.client.transport.deadline import Deadline
+from tracker_raft.client.transport.requester import Requester
+from tracker_raft.config import ClientConfig
+from tracker_raft.errors import (
+    BadRequest,
+    Conflict,
+    NotFound,
+    Unsupported,
+)
+from tracker_raft.fleet.client.agent_replies import AgentLease
+from tracker_raft.fleet.client.calls.turns import failure_of, release_of, turn_of
+from tracker_raft.fleet.protocol.agents import check_labels, join_labels, parse_labels
+from tracker_raft.fleet.protocol.assignment_changes import KnownRows
+from tracker_raft.fleet.protocol.placements import KNOWN_BYTES_MAX
+from tracker_raft.fleet.protocol.turns import SwitchState, parse_at_once, turns_too_early
+from tracker_raft.identity.tickets import Tickets
+from tracker_raft.origins.protocol.placed_repos import (
+    BOUND_TO,
+    is_image,
+    is_repo,
+    placed_prefix,
+    repo_url,
+    round_url,
+)
+from tracker_raft.protocol import commands
+from tracker_raft.protocol.commands import AgentReport, AgentState, FileRecord, RolloutState
+from tracker_raft.protocol.wide_tags import explaining_older_trackers
+from tracker_raft.support import deprecated
+from tracker_raft.support.arguments import (
+    Duration,
+    Labels,
+    Selector,
+    Size,
+    as_text,
+    in_bytes,
+    in_seconds,
+)
+from tracker_raft.support.values import labels_of
+from tracker_raft.versions import IMAGES_SINCE, ROLLOUTS_SINCE, SOFTWARE_SINCE
+
+PAGE = 500
+SILENCE_S = 5.0
+"""Silence after which a tracker is pinged while an agent waits. Long, because many agents wait all
+the time."""
+
+
+class PlacementCalls:
+    """The methods of :class:`~tracker_raft.client.TrackerClient` for placements and agents.
+
+    They raise :class:`~tracker_raft.errors.Unsupported` while a tracker of the cluster runs a
+    release before 0.2.0.
+    """
+
+    config: ClientConfig
+    call: Callable[..., Reply]
+    _requester: Requester
+    _deadline: Callable[[Duration | None], Deadline]
+    tickets: Tickets | None = None
+    _assigned = KnownRows()
+    """The rows of the last reply to ``assignments``, which the trackers need not send again."""
+
+    def place(
+        self,
+        name: Reference,
+        on: Selector = OMITTED,
+        copies: int | None = None,
+        ttl_s: Duration | None = None,
+        *,
+        ahead: bool = False,
+        at_once: int | str | None = None,
+        soak_s: Duration | None = None,
+        fetch_only: bool = False,
+        deadline_s: Duration | None = None,
+    ) -> Placement:
+        """Tell agents to keep a reference, and to fetch each version that it points at later.
+
+        The placement replaces an earlier one with the same reference and labels.
+
+        Args:
+            name: ``NAME``, ``NAME@TAG``, ``NAME@vN`` or a record. An ``hf://`` or ``oci://`` URL
+                places a repository or an image in the agents' mirrors. Each call for an image makes
+                the hosts ask for its tag again.
+            on: Labels that the agents must have, as ``{"gpu": "h200"}`` or ``"gpu=h200,zone=a"``.
+                Omit it for all agents.
+            copies: How many of the matching agents keep it. None means all.
+            ttl_s: End the placement after this time. None keeps it.
+            ahead: Accept a reference that does not exist yet. Agents fetch it once it is pushed.
+            at_once: How many hosts switch to a version at a time: a number, or a share such as
+                ``"25%"``. The first failure halts the rollout. The strictest limit among the
+                placements of a reference applies to all its hosts.
+            soak_s: How long each host must run a new version before its turn ends. None means 5 s
+                for Python workers under ``at_once``, 1 s without it, and 0 for switch commands.
+                The longest soak among the placements of a reference applies to all its hosts.
+            fetch_only: Preheat: the hosts fetch the files, and run no switch command.
+            deadline_s: The time for the whole call with its retries, such as ``"30s"``. None uses
+                the default of the client.
+
+        Returns:
+            The :class:`Placement`, with the number of its ``hosts`` and the limit in force.
+
+        Raises:
+            NotFound: The reference does not exist, and ``ahead`` is not set.
+            Conflict: The call would give a permanent placement an end, or remove the ``at_once``
+                limit of a halted rollout.
+            Unsupported: ``ahead`` and ``at_once`` need cluster version 5, ``fetch_only`` 6, an
+                image 7, and ``soak_s`` 10.
+            BadRequest: An argument is invalid.
+            Unavailable: No tracker answered, or the cluster has no leader.
+            OutcomeUnknown: The reply was lost, so the change may have happened.
+
+        Example:
+            >>> placed = client.place("models/a@stable", on={"gpu": "h200"}, ttl_s="7d")
+        """
+        given, name = reference_of(name), placed_reference(name)
+        if at_once is not None and is_image(name):
+            raise BadRequest(f"hosts do not switch to an image; place {given} without at_once")
+        if soak_s is not None and (name != given or is_image(name)):
+            raise BadRequest(f"hosts do not switch to a repository; place {given} without soak_s")
+        soak_ms = None if soak_s is None else milliseconds("soak_s", soak_s)
+        ttl_ms = 0 if ttl_s is None else milliseconds("ttl_s", ttl_s)
+        if copies == 0:
+            raise BadRequest("copies is 0, expected 1 or more, or None for all agents")
+        if on == "" and on is not OMITTED:  # release 0.2.0 documents it as all agents
+            deprecated.warn('place(on=""), which means all agents,', "place() without on=")
+            on = OMITTED
+        selector = ordered_selector(narrowing("on", on, "for all agents"))
+        pace = (0, 0) if at_once is None else parse_at_once(at_once)
+        make = commands.Preheat if fetch_only else commands.AddPlacement
+        operation = make(name, selector, copies or 0, ttl_ms, ahead, *pace, soak_ms=soak_ms)
+        if soak_ms is not None and not supports(self, Feature.SOAKS, deadline_s):
+            raise soaks_too_early()
+        if operation.is_paced:
+            self._require_turns(deadline_s)
+        if name != given or is_image(name):
+            deadline = self._deadline(deadline_s)
+            self._bind_to_mirrors(name, deadline)
+            deadline_s = deadline.rest()
+        try:
+            with explaining_older_trackers(operation):
+                reply = self.call(operation, deadline_s=deadline_s)
+        except BadRequest as error:
+            if not (fetch_only and is_too_old(error)) or isinstance(error, Unsupported):
+                raise
+            raise Unsupported(
+                f"a tracker runs an older release, and fetch_only needs release "
+                f"{SOFTWARE_SINCE[ROLLOUTS_SINCE]} or later on all trackers. Nothing was done"
+            ) from None
+        return read_reply(
+            operation,
+            reply,
+            lambda body: _placement({**body["placement"], "hosts": body["hosts"]}),
+        )
+
+    def _bind_to_mirrors(self, name: str, deadline: Deadline) -> None:
+        if not is_image(name):
+            self.call(commands.BindOrigin(name, BOUND_TO), deadline_s=deadline.rest())
+            return
+        if not supports(self, Feature.IMAGES, deadline.rest()):
+            raise Unsupported(
+                f"placing an image needs release {SOFTWARE_SINCE[IMAGES_SINCE]} or later on all "
+                f"trackers, and cluster version {IMAGES_SINCE}; nothing was done"
+            )
+        with suppress(NotFound):
+            self.call(commands.UnbindOrigin(name), deadline_s=deadline.rest())
+        with suppress(Conflict):  # another caller has just begun a round, which serves as well
+            url = round_url(secrets.randbits(64))
+            self.call(commands.BindOrigin(name, url), deadline_s=deadline.rest())
+
+    def _require_turns(self, deadline_s: Duration | None) -> None:
+        """Raise an error unless the tracker supports turns. An older one would ignore ``at_once``,
+        and all hosts would switch together."""
+        if not supports(self, Feature.TURNS, deadline_s):
+            raise turns_too_early("a tracker runs an older release")
+
+    def unplace(
+        self, name: Reference, on: Selector = OMITTED, *, deadline_s: Duration | None = None
+    ) -> None:
+        """End placements of a reference. Agents may then evict its version when they need room.
+
+        If other placements of the reference remain, they keep its ``at_once`` limit.
+
+        Args:
+            name: The reference, exactly as it was placed.
+            on: End only the placement with these labels. Omit it to end all. Empty text means the
+                placement on all agents, and is refused if the reference also has placements with
+                labels.
+            deadline_s: The time for the whole call with its retries, such as ``"30s"``. None uses
+                the default of the client.
+
+        Raises:
+            NotFound: No such placement exists.
+            BadRequest: An argument is invalid.
+            Unavailable: No tracker answered, or the cluster has no leader.
+            OutcomeUnknown: The reply was lost, so the change may have happened.
+
+        Example:
+            >>> client.unplace("models/a@stable", on={"gpu": "h200"})
+        """
+        given, name = reference_of(name), placed_reference(name)
+        if on == "" and on is not OMITTED:
+            placed = self.placements(name.partition("@")[0], deadline_s=deadline_s)
+            if not any(one.name == name and one.on for one in placed):
+                on = OMITTED
+        selector = ordered_selector(narrowing("on", on, f"to end all placements of {name!r}"))
+        try:
+            self.call(commands.EndPlacement(name, selector), deadline_s=deadline_s)
+        except NotFound as error:
+            raise _with_url(error, name) from None
+        left = self.placements(name, deadline_s=deadline_s)
+        if (name != given or is_image(name)) and all(one.name != name for one in left):
+            with suppress(NotFound):
+                self.call(commands.UnbindOrigin(name), deadline_s=deadline_s)
+
+    def placements(
+        self, prefix: str = "", *, deadline_s: Duration | None = None
+    ) -> Iterator[Placement]:
+        """Iterate over the placements.
+
+        Args:
+            prefix: Take only references that start with this text.
+            deadline_s: The time for each page of the answer. None uses the default of the client.
+
+        Returns:
+            An iterator over each :class:`Placement`.
+
+        Raises:
+            BadRequest: An argument is invalid.
+            Unavailable: No tracker answered, or the cluster has no leader.
+
+        Example:
+            >>> placed = [one.name for one in client.placements("models/")]
+        """
+        call, prefix = partial(self.call, deadline_s=deadline_s), placed_prefix(prefix)
+        make = partial(commands.ReadPlacements, prefix.partition("@")[0], limit=PAGE)
+        for _, page in pages(call, make, "placements", _placement, _key_of):
+            yield from (one for one in page if one.name.startswith(prefix))
+
+    def agents(self, *, deadline_s: Duration | None = None) -> Iterator[AgentRecord]:
+        """Iterate over the agents, including those that left within the last hour.
+
+        Args:
+            deadline_s: The time for each page of the answer. None uses the default of the client.
+
+        Returns:
+            An iterator over each :class:`AgentRecord`.
+
+        Raises:
+            BadRequest: An argument is invalid.
+            Unavailable: No tracker answered, or the cluster has no leader.
+
+        Example:
+            >>> labels = {agent.host: agent.labels for agent in client.agents()}
+        """
+        call = partial(self.call, deadline_s=deadline_s)
+        make = partial(commands.ReadAgents, limit=PAGE, with_keys=True)
+        for _, page in pages(call, make, "agents", _agent, _peer_of):
+            yield from page
+
+    def rollout(self, name: Reference, *, deadline_s: Duration | None = None) -> Rollout:
+        """Read how far the hosts of a placed reference are.
+
+        Args:
+            name: The reference, exactly as it was placed.
+            deadline_s: The time for each page of the answer. None uses the default of the client.
+
+        Returns:
+            A :class:`Rollout`, with the state of each host.
+
+        Raises:
+            NotFound: The reference is not placed.
+            BadRequest: An argument is invalid.
+            Unavailable: No tracker answered, or the cluster has no leader.
+
+        Example:
+            >>> print(client.rollout("models/a@stable").is_complete)
+        """
+        name = placed_reference(name)
+        call = partial(self.call, deadline_s=deadline_s)
+        make = partial(commands.ReadRollout, name, limit=PAGE)
+        hosts: list[RolloutHost] = []
+        found = Rollout(name, None, ())
+        try:
+            for reply, page in pages(call, make, "hosts", rollout_host, _peer_of):
+                hosts += page
+                found = read_reply(make(), reply, partial(rollout_of, name, tuple(hosts)))
+        except NotFound as error:
+            raise _with_url(error, name) from None
+        return found
+
+    def report_agent(
+        self,
+        peer: str,
+        *,
+        host: str,
+        labels: Labels | None = None,
+        store_bytes: Size = 0,
+        store_limit_bytes: Size | None = None,
+        lease_s: Duration = 60.0,
+        reports: Sequence[AgentReport] = (),
+        codes: Mapping[bytes, str] | None = None,
+        run: int = 0,
+        deadline_s: Duration | None = None,
+    ) -> float:
+        """Renew the lease of agent ``peer`` and report its progress. Return the lease's duration in
+        seconds.
+
+        Repeat the call after each third of that time. A report with nothing new costs the trackers
+        almost nothing. ``reports`` has one item for each content that the agent fetches or cannot
+        get, and replaces the earlier ones. ``run`` is a random number that registers the agent as
+        one that reports its copies. That needs cluster version 4. ``codes`` has the
+        :class:`FailureCode` of each failed content, and is ignored before cluster version 10.
+        """
+        make = partial(commands.RegisterAgent, run=run) if run else commands.ReportAgent
+        operation = make(
+            peer,
+            host,
+            ordered_selector(as_text(labels or "")),
+            in_bytes(store_bytes),
+            in_bytes(store_limit_bytes) or 0,
+            milliseconds("lease_s", lease_s),
+            tuple(reports),
+            codes=tuple((codes or {}).items()),
+        )
+
+        def read(body: dict[str, Any]) -> AgentLease:
+            if self.tickets is not None:
+                learn_tickets(self.tickets, body)
+            return AgentLease.of(body)
+
+        return read_reply(operation, self.call(operation, deadline_s=deadline_s), read)
+
+    def assignments(
+        self, peer: str, seen: str | None = None, wait_s: Duration = 30.0
+    ) -> Assignments:
+        """Return the references and versions that agent ``peer`` should have.
+
+        ``seen`` is the revision that the agent knows. With it, the call waits up to ``wait_s`` for
+        another one. Raises :class:`NotFound` if the agent has no lease: report it again, and keep
+        what is there.
+        """
+        wait_s = in_seconds(wait_s)
+        wait_ms = milliseconds("wait_s", wait_s)
+        known = self._assigned
+        operation = commands.AwaitAssignments(
+            peer, seen or "", wait_ms, known.hashes[:KNOWN_BYTES_MAX], known.is_of(seen)
+        )
+        reply = self._requester.wait(
+            operation,
+            Deadline(wait_s + self.config.deadline_s),
+            attempt_s=wait_s + self.config.attempt_timeout_s,
+            silence_s=max(SILENCE_S, self.config.silence_s),
+        )
+
+        def read(body: dict[str, Any]) -> Assignments:
+            body = known.completed(body)
+            self._assigned = KnownRows(body)
+            self._requester.note_fleet(_optional(body, "fleet"))
+            for key in body.keys() & {"assignments", "kept"}:
+                body[key] = [
+                    row | {"file": self._described(row["file"])} if "short" in row else row
+                    for row in body[key]
+                ]
+            return _assignments(body)
+
+        return read_reply(operation, reply, read)
+
+    def _described(self, file: dict[str, Any]) -> dict[str, Any]:
+        """Complete a file record with its time, publisher and metadata, which the trackers left out
+        so that the assignments fit a frame."""
+        lookup = commands.Lookup(FileRecord.from_wire(file).versioned)
+        try:
+            found = self.call(lookup).body["files"][0]
+        except NotFound:  # the next assignments lack it
+            return file
+        about = "published_ms", "publisher", "meta"
+        return file | {key: found[key] for key in about if key in found}
+
+
+def ordered_selector(on: str) -> str:
+    """Return the label selector ``on`` with its labels sorted by key."""
+    return join_labels(labels_of(on))
+
+
+def _with_url(error: NotFound, name: str) -> NotFound:
+    """Return ``error`` with the URL of a repository or image in place of its placed name, which is
+    all that the trackers know."""
+    return NotFound(error.message.replace(name, repo_url(name))) if is_repo(name) else error
+
+
+def _key_of(placement: Placement) -> tuple[str, str]:
+    return placement.name, placement.on
+
+
+def _peer_of(row: AgentRecord | RolloutHost) -> tuple[str]:
+    return (row.peer,)
+
+
+def _placement(row: dict[str, Any]) -> Placement:
+    left_s = count_of(row, "ttl_ms") / 1000 or None
+    copies = count_of(row, "copies") or None
+    hosts, is_pending = count_of(row, "hosts"), row.get("pending") is True
+    at_once: int | str | None = _optional(row, "at_once") or None
+    if percent := _optional(row, "at_once_percent"):
+        at_once = f"{percent}%"
+    name, on, fetch_only = str(row["name"]), str(row["on"]), row.get("fetch_only") is True
+    return Placement(name, on, copies, hosts, left_s, is_pending, at_once, fetch_only, _soak_s(row))
+
+
+def _soak_s(row: dict[str, Any]) -> float | None:
+    return count_of(row, "soak_ms") / 1000 if "soak_ms" in row else None
+
+
+def _optional(row: dict[str, Any], key: str) -> int:
+    return count_of(row, key) if key in row else 0
+
+
+def rollout_of(name: str, hosts: tuple[RolloutHost, ...], body: dict[str, Any]) -> Rollout:
+    """Decode a reply to ``rollout``, except for its hosts. Older trackers omit the later keys."""
+    return Rollout(
+        name,
+        _file(body),
+        hosts,
+        count_of(body, "unassigned"),
+        is_bound=body.get("bound") is True,
+        at_once=_optional(body, "at_once") or None,
+        halted=failure_of(body["halted"]) if "halted" in body else None,
+        blocked=failure_of(body["blocked"]) if "blocked" in body else None,
+        last_good=_optional(body, "last_good"),
+        undo=_optional(body, "undo"),
+        release=release_of(body["release"]) if "release" in body else None,
+        unproven=body.get("unproven") is True,
+        soak_s=_soak_s(body),
+    )
+
+
+def _agent(row: dict[str, Any]) -> AgentRecord:
+    labels = parse_labels(check_labels("labels", row["labels"]))
+    return AgentRecord(
+        commands.check_peer(row["peer"]),
+        str(row["host"]),
+        labels,
+        count_of(row, "store_bytes"),
+        count_of(row, "store_limit_bytes") or None,
+        AgentState(row["state"]),
+        count_of(row, "seen_ms") / 1000,
+        row.get("draining") is True,
+        str(row.get("key", "")),
+        row.get("reader") is True,
+        _optional(row, "late_ms") / 1000,
+        _optional(row, "start_id"),
+    )
+
+
+def rollout_host(row: dict[str, Any]) -> RolloutHost:
+    return RolloutHost(
+        commands.check_peer(row["peer"]),
+        str(row["host"]),
+        RolloutState(row["state"]),
+        count_of(row, "percent"),
+        count_of(row, "rate_bytes_s"),
+        str(row["message"]),
+        SwitchState(row["switch"]) if "switch" in row else None,
+        _optional(row, "previous"),
+        runs=_optional(row, "runs"),
+        down=row.get("down") is True,
+        skipped=row.get("skipped") is True,
+        retries=row.get("retries") is True,
+        switching_s=count_of(row, "switching_ms") / 1000 if "switching_ms" in row else None,
+        server=row.get("server") is True,
+        restarting=row.get("restarting") is True,
+        behind=_optional(row, "behind"),
+        code=str(row.get("code", "")),
+        presence=str(row.get("presence", "")),
+        programs=tuple(map(str, row.get("programs", ()))),
+        left=tuple(map(str, row.get("left", ()))),
+        start_id=_optional(row, "start_id"),
+    )
+
+
+def _file(body: dict[str, Any]) -> FileRecord | None:
+    return FileRecord.from_wire(body["file"]) if "file" in body else None
+
+
+def _assignment(row: dict[str, Any]) -> Assignment:
+    return Assignment(
+        str(row["name"]),
+        _file(row),
+        turn_of(row.get("turn", {})),
+        fetch_only=row.get("fetch_only") is True,
+        fallback=FileRecord.from_wire(row["fallback"]) if "fallback" in row else None,
+        check=count_of(row, "check") if "check" in row else 0,
+    )
+
+
+def _assignments(body: dict[str, Any]) -> Assignments:
+    placed, kept = (
+        tuple(map(_assignment, rows)) for rows in (body["assignments"], body.get("kept", ()))
+    )
+    run, revision = (count_of(body, key) if "run" in body else 0 for key in ("run", "copies"))
+    held = tuple(map(_assignment, body.get("held", ())))
+    has_releases = body.get("releases") is True
+    rest = run, revision, held, has_releases, _optional(body, "wait_ms") / 1000
+    return Assignments(str(body["revision"]), placed, kept, *rest)

@@ -1,0 +1,90 @@
+"""Reads the history of placed references."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+from tracker_raft.client.calls.decode import LevelOrWord
+from tracker_raft.client.calls.pages import pages
+from tracker_raft.client.features import if_supported
+from tracker_raft.client.references import Reference, placed_reference
+from tracker_raft.client.results import Release
+from tracker_raft.client.transport.call import Reply
+from tracker_raft.client.transport.deadline import Deadline
+from tracker_raft.fleet.client.calls.turns import release_of
+from tracker_raft.fleet.protocol.releases import ReadReleases
+from tracker_raft.protocol.commands import Level, Operation, split_reference
+from tracker_raft.support.arguments import Duration
+
+
+class ReleaseCalls:
+    """The methods of :class:`~tracker_raft.client.TrackerClient` that list releases."""
+
+    call: Callable[..., Reply]
+    _deadline: Callable[..., Deadline]
+
+    def releases(
+        self,
+        name: Reference,
+        *,
+        level: LevelOrWord = Level.LINEARIZABLE,
+        deadline_s: Duration | None = None,
+    ) -> dict[str, tuple[Release, ...]]:
+        """List the latest releases of a placed reference, or of all placed references of a name.
+
+        A release begins whenever a placed reference comes to name another version.
+
+        Args:
+            name: ``NAME@TAG`` or ``NAME@vN`` for that reference, or ``NAME`` for all of them.
+            level: How fresh the answer must be: ``"linearizable"``, ``"session"`` or ``"local"``.
+            deadline_s: The time for the whole call with its retries, such as ``"30s"``. None uses
+                the default of the client.
+
+        Returns:
+            For each reference, its :class:`Release` records, newest first. The dict is empty if
+            nothing was released, or if the cluster is below version 7.
+
+        Raises:
+            BadRequest: An argument is invalid.
+            Unavailable: No tracker answered, or the cluster has no leader.
+
+        Example:
+            >>> for reference, releases in client.releases("models/a").items():
+            ...     print(reference, [(one.version, one.state) for one in releases])
+        """
+        name = placed_reference(name)
+        bare = split_reference(name)[0]
+        found = self._read_releases({"name": bare}, level, deadline_s)
+        return {one: releases for one, releases in found.items() if name in (bare, one)}
+
+    def all_releases(
+        self,
+        prefix: str = "",
+        *,
+        level: LevelOrWord = Level.LINEARIZABLE,
+        deadline_s: Duration | None = None,
+    ) -> dict[str, tuple[Release, ...]]:
+        """Return what :meth:`releases` does, for all references that start with ``prefix``."""
+        return self._read_releases({"prefix": prefix}, level, deadline_s)
+
+    def _read_releases(
+        self, which: dict[str, Any], level: LevelOrWord, deadline_s: Duration | None
+    ) -> dict[str, tuple[Release, ...]]:
+        deadline = self._deadline(deadline_s)
+
+        def call(operation: Operation) -> Reply:
+            return self.call(operation, level=level, deadline_s=deadline.rest())
+
+        def page_after(after: str = "") -> Operation:
+            return ReadReleases(**which, after=after)
+
+        listing = pages(call, page_after, "references", _history_of, lambda row: row[:1])
+        with if_supported():
+            return {name: releases for _, page in listing for name, releases in page if releases}
+        return {}
+
+
+def _history_of(row: dict[str, Any]) -> tuple[str, tuple[Release, ...]]:
+    split_reference(row["name"])
+    return row["name"], tuple(map(release_of, row["releases"]))

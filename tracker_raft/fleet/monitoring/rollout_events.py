@@ -1,0 +1,68 @@
+"""The switches and halts that the page lists among its events. Pure.
+
+The state machine keeps only its latest events, most of which are switches. Here each kind has room
+of its own, so that the switches of a large fleet do not displace a halt.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Reversible
+from itertools import islice, takewhile
+from typing import Any, Final
+
+from tracker_raft.fleet.machine.rollouts.events import Happened, RolloutEvent
+from tracker_raft.machine.access.namespaces import View
+from tracker_raft.origins.protocol.placed_repos import repo_url
+
+KEPT: Final = 100
+SHOWN: Final = 10
+"""The number of rollout events of one kind that are shown. More are kept (:data:`KEPT`), because
+some readers may not see all names."""
+PHRASES: Final = {
+    Happened.BEGAN: "{host} began to switch to {title}",
+    Happened.SWITCHED: "{host} switched to {title}",
+    Happened.FAILED: "{host} failed to switch to {title}",
+    Happened.HALTED: "{host} halted the rollout of {title}",
+    Happened.COMPLETED: "The rollout of {title} is complete",
+}
+
+
+class RolloutEvents:
+    """Keeps the newest rollout events of each kind, such as switches and halts."""
+
+    def __init__(self) -> None:
+        self._kept = {kind: deque[tuple[int, RolloutEvent]](maxlen=KEPT) for kind in Happened}
+        """The events of each kind with their sequence numbers, the newest first."""
+        self._last: RolloutEvent | None = None
+        self._count = 0
+
+    def look(self, events: Reversible[RolloutEvent]) -> None:
+        """Keep those of the state machine's ``events`` that are new since the last call."""
+        new = [*takewhile(lambda one: one is not self._last, reversed(events))]
+        for event in reversed(new):
+            self._count += 1
+            self._kept[event.what].appendleft((self._count, event))
+            self._last = event
+
+    def rows(self, now_ms: int, sees: View | None = None) -> list[dict[str, Any]]:
+        """Return the rollout events for ``/stats``, the newest first, without the names that
+        ``sees`` hides. ``now_ms`` is the logical time."""
+        found = list[tuple[int, RolloutEvent]]()
+        for kept in self._kept.values():
+            found += islice((one for one in kept if sees is None or sees(one[1].name)), SHOWN)
+        return [_row(event, now_ms) for _, event in sorted(found, reverse=True)]
+
+
+def _row(event: RolloutEvent, now_ms: int) -> dict[str, Any]:
+    name, version = repo_url(event.name), f"v{event.version}"
+    title = name if name.endswith(f"@{version}") else f"{name} {version}"
+    text = PHRASES[event.what].format(host=event.host, title=title)
+    return {
+        "ago_ms": max(now_ms - event.time_ms, 0),
+        "kind": event.what.value,
+        "name": event.name,
+        "version": event.version,
+        "host": event.host,
+        "text": f"{text}: {event.message}" if event.message else text,
+    }

@@ -1,0 +1,237 @@
+"""Origins: names that are bound to a URL, and the peers that read the files there together."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from functools import partial
+from typing import Any
+
+from tracker_raft.client.calls.decode import LevelOrWord, bytes_of, count_of, flag_of, read_reply
+from tracker_raft.client.calls.pages import pages
+from tracker_raft.client.references import check_prefix
+from tracker_raft.client.results import OriginState, OriginUpdate, PartClaim
+from tracker_raft.client.transport.call import Reply
+from tracker_raft.origins.protocol.hashed_files import hashed_name
+from tracker_raft.origins.protocol.operations import READERS
+from tracker_raft.protocol import commands
+from tracker_raft.protocol.commands import check_name, content_bytes
+from tracker_raft.protocol.fields import CONTENT_ID_BYTES
+from tracker_raft.protocol.meta import Meta, checked_meta, meta_text
+from tracker_raft.support.arguments import (
+    Duration,
+    Rate,
+    Size,
+    in_bytes,
+    in_bytes_s,
+)
+from tracker_raft.support.values import digest_of
+
+PAGE = 500
+
+
+class OriginCalls:
+    """The methods of :class:`~tracker_raft.client.TrackerClient` for origins."""
+
+    call: Callable[..., Reply]
+    _rest_after_check: Callable[..., float]
+
+    def bind_origin(
+        self,
+        name: str,
+        url: str,
+        *,
+        sha256: str | bytes | None = None,
+        readers: int = READERS,
+        bytes_s: Rate = 0,
+        meta: Meta | None = None,
+        deadline_s: Duration | None = None,
+    ) -> bool:
+        """Record a URL as the origin of a name.
+
+        The first peers that fetch the name read each byte once from the origin, and publish the
+        version.
+
+        Args:
+            name: The name, without a tag or version.
+            url: The URL of a file or directory, or ``oci://REGISTRY/REPO@sha256:HEX``. The first
+                reader resolves a tag there; :func:`peer.publish_artifact` pins it at once.
+            sha256: The expected hash of the file, as hexadecimal text or bytes. None checks none.
+            readers: How many parts all peers together read at a time.
+            bytes_s: The rate limit of all those reads together. 0 sets no limit.
+            meta: The metadata that the version gets, as in :meth:`publish`.
+            deadline_s: The time for the whole call with its retries, such as ``"30s"``. None uses
+                the default of the client.
+
+        Returns:
+            True, or False if the name already had this origin.
+
+        Raises:
+            BadRequest: An argument is invalid, or the URL contains credentials.
+            Conflict: The name is published, or has another origin.
+            Unavailable: No tracker answered, or the cluster has no leader.
+            OutcomeUnknown: The reply was lost, so the change may have happened.
+
+        Example:
+            >>> is_new = client.bind_origin("data/a", "s3://bucket/a/", bytes_s="200M")
+        """
+        sha256 = digest_of(sha256) if isinstance(sha256, str) else sha256
+        digest = b"" if sha256 is None else content_bytes(sha256)
+        text = meta_text(checked_meta(meta))
+        operation = commands.BindOrigin(name, url, digest, readers, in_bytes_s(bytes_s), text)
+        commands.parse(operation.to_wire())  # credentials are not even sent
+        if text:
+            deadline_s = self._rest_after_check(meta, deadline_s)
+        reply = self.call(operation, deadline_s=deadline_s)
+        return read_reply(operation, reply, lambda body: flag_of(body, "created"))
+
+    def unbind_origin(self, name: str, *, deadline_s: Duration | None = None) -> None:
+        """Forget the origin of a name that is not published. Raises :class:`NotFound`."""
+        self.call(commands.UnbindOrigin(name), deadline_s=deadline_s)
+
+    def origins(
+        self,
+        prefix: str = "",
+        *,
+        level: LevelOrWord | None = None,
+        deadline_s: Duration | None = None,
+    ) -> Iterator[OriginState]:
+        """Iterate over the names that have an origin and are not published yet. ``deadline_s``
+        applies to each page."""
+        check_prefix(prefix)
+        call = partial(self.call, level=level, deadline_s=deadline_s)
+        make = partial(commands.Origins, prefix, limit=PAGE)
+        for _, page in pages(call, make, "origins", _state_of, lambda one: (one.name,)):
+            yield from page
+
+    # -- for peers --------------------------------------------------------------------------------
+
+    def bind_hash(self, digest: bytes, size: Size, *, deadline_s: Duration | None = None) -> str:
+        """Record the origin of a file that peers know by its hash, and return its name. A reader
+        may do that."""
+        size = in_bytes(size)
+        self.call(commands.BindHash(digest, size), deadline_s=deadline_s)
+        return hashed_name(digest, size)
+
+    def origin(
+        self,
+        name: str,
+        after: int = 0,
+        *,
+        level: LevelOrWord | None = None,
+        deadline_s: Duration | None = None,
+    ) -> OriginUpdate:
+        """Return the origin of a name, and the pieces that were read from it after revision
+        ``after``. Raises :class:`NotFound` if the name has no origin, or is published."""
+        operation = commands.ReadOrigin(name, after)
+        reply = self.call(operation, level=level, deadline_s=deadline_s)
+        return read_reply(operation, reply, _update_of)
+
+    def claim_part(
+        self,
+        name: str,
+        peer: str,
+        *,
+        draft: bytes = b"",
+        lost: int = 0,
+        deadline_s: Duration | None = None,
+    ) -> PartClaim | None:
+        """Claim the next part of a name's origin for ``peer`` to read.
+
+        Return None if no part is free now, or the files no longer match ``draft``. Without
+        ``draft``, claim the task of describing the files. ``lost`` names a part to read again,
+        because no peer has all of it any more.
+        """
+        operation = commands.ClaimPart(name, peer, draft, lost)
+        reply = self.call(operation, deadline_s=deadline_s)
+        return read_reply(operation, reply, _claim_of)
+
+    def describe_origin(
+        self,
+        name: str,
+        peer: str,
+        fence: int,
+        *,
+        draft: bytes,
+        manifest_bytes: Size,
+        size: Size,
+        pieces: int,
+        part_pieces: int,
+        in_order: bool = False,
+        deadline_s: Duration | None = None,
+    ) -> None:
+        """Tell the trackers the size and layout of the files at a name's origin. ``peer`` must hold
+        the claim of part 0. Raises :class:`Conflict` if that claim has ended."""
+        manifest_bytes = in_bytes(manifest_bytes)
+        size = in_bytes(size)
+        numbers = manifest_bytes, size, pieces, part_pieces
+        operation = commands.DescribeOrigin(name, peer, fence, draft, *numbers, in_order)
+        self.call(operation, deadline_s=deadline_s)
+
+    def report_part(
+        self,
+        name: str,
+        peer: str,
+        claim: PartClaim,
+        hashes: bytes = b"",
+        *,
+        deadline_s: Duration | None = None,
+    ) -> PartClaim:
+        """Report the hashes of the next pieces of the part, and renew the claim. Returns the claim
+        for the next report. Raises :class:`Conflict` if it is over."""
+        part, fence, done = claim.part, claim.fence, claim.done
+        operation = commands.ReportPart(name, peer, part, fence, done, hashes)
+        reply = self.call(operation, deadline_s=deadline_s)
+        done += len(hashes) // CONTENT_ID_BYTES
+        return read_reply(operation, reply, lambda body: _terms_of(part, fence, done, body))
+
+    def release_part(
+        self,
+        name: str,
+        peer: str,
+        claim: PartClaim,
+        *,
+        reason: str = "",
+        changed: bool = False,
+        deadline_s: Duration | None = None,
+    ) -> None:
+        """Give up the claim to read a part of an origin. ``reason`` says why it was not read.
+        ``changed`` says that the files at the origin have changed, so that everything must be read
+        anew."""
+        operation = commands.ReleasePart(name, peer, claim.part, claim.fence, reason, changed)
+        self.call(operation, deadline_s=deadline_s)
+
+
+def _state_of(row: dict[str, Any]) -> OriginState:
+    counts = "readers", "bytes_s", "manifest_bytes", "size", "pieces", "part_pieces", "known"
+    return OriginState(
+        check_name(row["name"]),
+        "" if row["url"] == "" else commands.check_url(row["url"]),
+        bytes_of(row, "sha256"),
+        str(row["reason"]),
+        bytes_of(row, "draft"),
+        in_order=flag_of(row, "in_order"),
+        meta=checked_meta(row.get("meta")),
+        **{key: count_of(row, key) for key in counts},
+    )
+
+
+def _update_of(body: dict[str, Any]) -> OriginUpdate:
+    parts = []
+    for part, hashes in body["parts"]:
+        whole = len(hashes) // CONTENT_ID_BYTES * CONTENT_ID_BYTES
+        parts.append((commands.check_int("part", part, 1, 1 << 20), bytes(hashes)[:whole]))
+    revision, is_free = count_of(body, "revision"), flag_of(body, "free")
+    peers = count_of(body, "peers")
+    return OriginUpdate(_state_of(body["origin"]), tuple(parts), revision, is_free, peers)
+
+
+def _claim_of(body: dict[str, Any]) -> PartClaim | None:
+    fence = count_of(body, "fence")
+    if not fence:
+        return None
+    return _terms_of(count_of(body, "part"), fence, count_of(body, "done"), body)
+
+
+def _terms_of(part: int, fence: int, done: int, body: dict[str, Any]) -> PartClaim:
+    lease_s, bytes_s = count_of(body, "lease_ms") / 1000, count_of(body, "bytes_s")
+    return PartClaim(part, fence, lease_s, bytes_s, done)
