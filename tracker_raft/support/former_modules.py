@@ -8,7 +8,7 @@ those moves, for both packages. A former path gives the very same module object 
 from __future__ import annotations
 
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from importlib import import_module
 from importlib.machinery import ModuleSpec
 from types import CodeType, ModuleType
@@ -176,6 +176,22 @@ SUCCESSORS: Final = {
 }
 """The new path of each module that has moved, by its former path. The modules inside a package move
 with it. A successor may have a successor of its own."""
+
+MOVED_NAMES: Final[dict[str, dict[str, str]]] = {}
+"""The classes that have left a module which still exists. For each such module, it maps their new
+modules to their names, divided by spaces."""
+
+
+def moved_names(former: str) -> Callable[[str], Any]:
+    """Return the ``__getattr__`` by which the module ``former`` finds its :data:`MOVED_NAMES`."""
+
+    def get(name: str) -> Any:
+        for successor, names in MOVED_NAMES[former].items():
+            if name in names.split():
+                return getattr(import_module(successor), name)
+        raise AttributeError(f"module {former!r} has no attribute {name!r}")
+
+    return get
 
 
 def successor_of(name: str) -> str | None:

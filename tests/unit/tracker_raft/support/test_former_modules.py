@@ -7,7 +7,7 @@ import pytest
 
 import peer
 import tracker_raft
-from tracker_raft.support.former_modules import SUCCESSORS
+from tracker_raft.support.former_modules import MOVED_NAMES, SUCCESSORS
 
 
 @pytest.mark.parametrize(("former", "successor"), SUCCESSORS.items())
@@ -38,6 +38,15 @@ def test_a_former_module_is_an_attribute_of_its_package():
 def test_a_pickle_finds_a_class_that_has_moved():
     pickled = b"cpeer.transfer.fetcher.resolver\nResolved\n."
     assert pickle.loads(pickled) is peer.Resolved  # noqa: S301 these bytes are the test's own
+
+
+def test_a_name_that_has_left_its_module_is_still_found_there():
+    for former, successors in MOVED_NAMES.items():
+        assert not hasattr(import_module(former), "nothing")
+        for successor, names in successors.items():
+            for name in names.split():
+                moved = getattr(import_module(successor), name)
+                assert getattr(import_module(former), name) is moved
 
 
 def test_a_module_that_never_existed_is_not_found():
