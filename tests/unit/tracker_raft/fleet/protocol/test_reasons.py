@@ -19,7 +19,7 @@ from tracker_raft.fleet.protocol.reasons import (
     worth_of,
 )
 
-DOCS = Path(__file__).parents[4] / "docs"
+DOCS = Path(__file__).parents[5] / "docs"
 PAGE = (DOCS / "reference/deletion.md").read_text()
 GIVES_WAY = {
     reason: {Pressure[one.upper()] for one in re.findall(r"`(\w+)`", pressures)}
