@@ -189,7 +189,7 @@ class RaftTiming:
 
         Applying this much of publishes takes a tracker about 10 ms, and replying as long again.
         Larger entries would delay heartbeats. Other operations count by their work
-        (:mod:`tracker_raft.raft.proposals.work`).
+        (:mod:`tracker_raft.protocol.costs`).
         """
         return min(TOGETHER_BYTES_MAX, self.entry_bytes_max)
 

@@ -52,6 +52,7 @@ from tracker_raft.machine.tables import Tables
 from tracker_raft.machine.upgrades import raise_version
 from tracker_raft.protocol.access import Actor
 from tracker_raft.protocol.commands import (
+    COSTS,
     RENEW_MANY,
     FileRecord,
     Join,
@@ -60,6 +61,7 @@ from tracker_raft.protocol.commands import (
     Publish,
     check_int,
 )
+from tracker_raft.protocol.costs import NAMES_MAX, SMALL
 from tracker_raft.protocol.entries import LoggedOperation, operation_name, unpack_entry
 from tracker_raft.protocol.operation import Kind, names_written
 from tracker_raft.protocol.quotas import UNLIMITED
@@ -116,6 +118,13 @@ class TrackerMachine:
         return self.features.version
 
     # -- writes -----------------------------------------------------------------------------------
+
+    def work_of(self, op: str, size: int) -> int:
+        """Estimate the work of applying the operation ``op`` of ``size`` bytes to this state."""
+        each, per_byte, per_name = COSTS.get(op, SMALL)
+        if per_name:
+            each += per_name * min(len(self.placements.rollouts.current.all), NAMES_MAX)
+        return each + per_byte * size
 
     def apply(self, index: int, entry: bytes) -> Applied:
         """Apply the entry at ``index``, which must be above ``applied``. Never raises.

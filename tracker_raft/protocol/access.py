@@ -151,6 +151,8 @@ class Revoke(Operation):
     Reply: ``{"role": str, "name": str}``, both empty for a key that the cluster does not know.
     """
 
+    steers = True
+
     key: str
 
     def __post_init__(self) -> None:

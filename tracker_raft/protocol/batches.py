@@ -12,6 +12,7 @@ from itertools import repeat
 from typing import Any, Final, NamedTuple, Self
 
 from tracker_raft.errors import BadRequest, TooLarge
+from tracker_raft.protocol.costs import Cost
 from tracker_raft.protocol.fields import (
     CONTENT_ID_BYTES,
     VERSION_MAX,
@@ -74,6 +75,8 @@ class PublishMany(Operation):
     cannot be published, and its position. From cluster version 7 on, the reply also has the
     ``published_ms`` and the ``publisher`` of the new versions.
     """
+
+    cost = Cost(0, 2)
 
     names: tuple[str, ...]
     contents: bytes

@@ -40,6 +40,7 @@ from tracker_raft.protocol.access import *
 from tracker_raft.protocol.audit import *
 from tracker_raft.protocol.backups import *
 from tracker_raft.protocol.batches import *
+from tracker_raft.protocol.costs import BYTES_ONLY, Cost
 from tracker_raft.protocol.fields import *
 from tracker_raft.protocol.fields import brief as brief
 from tracker_raft.protocol.files import *
@@ -88,6 +89,14 @@ SINCE: Final = {
 RENEW_MANY: Final = "renew"
 """The name of the internal log operation ``{"op": "renew", "peers": [peer...]}``, which combines
 the lease renewals of one second."""
+COSTS: Final = {
+    **{op: cls.cost for op, cls in DECLARED.items()},
+    RENEW_MANY: Cost(0, 36),
+    "": BYTES_ONLY,
+}
+"""What each operation costs in the log. The empty name stands for a tracker's own."""
+STEERING: Final = frozenset(op for op, cls in DECLARED.items() if cls.steers)
+"""The writes that a busy tracker admits beyond its limit."""
 
 
 def parse(message: Mapping[str, Any]) -> Operation:

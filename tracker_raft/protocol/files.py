@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 from tracker_raft.errors import BadRequest
+from tracker_raft.protocol.costs import BYTES_ONLY
 from tracker_raft.protocol.fields import (
     CONTENT_HEX_CHARS,
     CONTENT_ID_BYTES,
@@ -47,6 +48,8 @@ class Publish(Operation):
     its metadata, the reply is its record and ``created`` is false. Otherwise the reply is
     ``conflict``, or the next version when ``replace`` is set.
     """
+
+    cost = BYTES_ONLY
 
     name: str
     content: bytes

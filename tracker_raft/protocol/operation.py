@@ -13,6 +13,7 @@ from enum import Enum, StrEnum, auto
 from typing import Any, ClassVar, Final, NamedTuple, Self, TypeVar, dataclass_transform
 
 from tracker_raft.errors import BadRequest
+from tracker_raft.protocol.costs import SMALL, Cost
 from tracker_raft.protocol.roles import AccessRole
 from tracker_raft.support.structs import dataclass
 from tracker_raft.versions import NEWEST, OLDEST
@@ -75,6 +76,11 @@ class Operation:
     __dataclass_fields__: ClassVar[dict[str, dataclasses.Field[Any]]]
     op: ClassVar[str] = ""
     declared: ClassVar[Declaration]
+    cost: ClassVar[Cost] = SMALL
+    """The work of applying the operation, which limits how many share an entry."""
+    steers: ClassVar[bool] = False
+    """Whether a busy tracker admits this write beyond its limit, so that a flood of reports keeps
+    nobody from pushing, or from stopping a release."""
 
     def check_request(self) -> None:
         """Run the checks that apply to new requests only. Those of ``__post_init__`` also run on

@@ -50,6 +50,8 @@ class Tag(Operation):
     when the tag is not at ``expected``.
     """
 
+    steers = True
+
     name: str
     tag: str
     version: int
@@ -97,6 +99,8 @@ class Untag(Operation):
     Reply: ``{"file": FileRecord}``, that version. ``not_found`` when there is no such tag,
     ``conflict`` when it is not at ``expected``.
     """
+
+    steers = True
 
     name: str
     tag: str

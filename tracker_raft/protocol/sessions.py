@@ -18,6 +18,8 @@ class OpenSession(Operation):
     repeated request opens a second session; the unused one expires.
     """
 
+    steers = True
+
     secret_hash: bytes = b""
     """SHA-256 of a secret that the client chose; empty: the session needs no secret."""
 

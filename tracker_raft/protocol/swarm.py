@@ -7,6 +7,7 @@ from dataclasses import field
 
 from tracker_raft.config import Address, MachineLimits
 from tracker_raft.errors import BadRequest
+from tracker_raft.protocol.costs import OF_A_SWARM
 from tracker_raft.protocol.fields import (
     INTEGER_MAX,
     LABEL_BYTES_MAX,
@@ -42,6 +43,8 @@ class Join(Operation):
     it is published. Joining again updates address, zone and ``complete`` (never back to false).
     """
 
+    cost = OF_A_SWARM
+
     peer: str
     address: str
     content: bytes
@@ -66,6 +69,8 @@ class JoinMany(Operation):
     Reply: ``{"lease_ms": int, "joined": int}``; ``limit_reached`` if none was joined. With
     ``continues`` it opens no new lease, which would lack the peer's other contents: ``not_found``.
     """
+
+    cost = OF_A_SWARM
 
     peer: str
     address: str
@@ -93,6 +98,8 @@ class JoinMany(Operation):
 class Complete(Operation):
     """Announce that ``peer`` has all of ``content``. Reply: ``{}``; ``not_found``: join first."""
 
+    cost = OF_A_SWARM
+
     peer: str
     content: bytes
 
@@ -108,6 +115,8 @@ class Leave(Operation):
     Reply: ``{"left": int}``, the number of swarms left, 0 if the peer was in none. The lease ends
     with the last content.
     """
+
+    cost = OF_A_SWARM
 
     peer: str
     content: bytes = b""

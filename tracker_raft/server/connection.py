@@ -30,7 +30,6 @@ from tracker_raft.identity.principal import Principal
 from tracker_raft.protocol import commands, wide_tags, wire
 from tracker_raft.protocol.access import Actor
 from tracker_raft.protocol.envelope import check_hello, ids_of, number_of, request_of
-from tracker_raft.raft.proposals.admission import STEERING
 from tracker_raft.raft.proposals.pending import NOWHERE, Position, Reply, ReplyCallback, opened
 from tracker_raft.server.buffers import LINGER_S, UNREAD_BYTES, Buffers
 from tracker_raft.server.time_slices import MANY_WAITING, RoundBudget, Share
@@ -60,7 +59,11 @@ LOGGED = frozenset(code for code, cls in BY_CODE.items() if cls.is_traced or cls
 """Codes of errors that are logged."""
 LINES_PER_ERROR = 8
 """The most log lines about one client in 10 s, for each error code."""
-WRITE_NAMES = {cls.op for cls in commands.WRITES} - {"report_agent", "register_agent", *STEERING}
+WRITE_NAMES = {cls.op for cls in commands.WRITES} - {
+    "report_agent",
+    "register_agent",
+    *commands.STEERING,
+}
 """The writes that an overloaded tracker refuses unread. An agent's report still renews a lease."""
 WIRE_DEBUG = bool(os.environ.get("P2P_WIRE_DEBUG"))
 

@@ -9,4 +9,5 @@
   Python workers of a host are there.
 * Stored copies: :mod:`.reasons` has the table of what may be deleted, and :mod:`.inherited` says
   which files need no new hashing.
+* :mod:`.costs` estimates how long a tracker works on these operations.
 """

@@ -15,6 +15,7 @@ from typing import Final, NamedTuple
 
 from tracker_raft.config import MachineLimits
 from tracker_raft.errors import BadRequest, Unsupported
+from tracker_raft.fleet.protocol.costs import OF_A_HEARTBEAT
 from tracker_raft.fleet.protocol.failure_codes import Codes, check_codes
 from tracker_raft.protocol.fields import (
     INTEGER_MAX,
@@ -139,6 +140,8 @@ class ReportAgent(Operation):
     Reply: ``{"lease_ms": int}``, the duration of the lease. A report replaces the one before. One
     that says nothing new is not logged by itself, but as the renewal of a lease.
     """
+
+    cost = OF_A_HEARTBEAT
 
     peer: str
     host: str

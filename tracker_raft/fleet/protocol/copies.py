@@ -14,6 +14,7 @@ import msgpack
 
 from tracker_raft.errors import BadRequest
 from tracker_raft.fleet.protocol.agents import MESSAGE_BYTES_MAX, ReportAgent, check_labels
+from tracker_raft.fleet.protocol.costs import OF_A_FLEET, OF_A_HOST
 from tracker_raft.fleet.protocol.failure_codes import Codes, check_codes
 from tracker_raft.fleet.protocol.inherited import inherited_runs
 from tracker_raft.protocol.fields import (
@@ -81,6 +82,8 @@ class RegisterAgent(ReportAgent):
     A new value of ``run`` means a new process, whose copies are not known yet.
     """
 
+    cost = OF_A_HOST
+
     run: int = 1
     """A random number that identifies the agent's process for as long as it runs."""
 
@@ -97,6 +100,8 @@ class ReportCopies(Operation):
     count. ``conflict`` at another revision, so that a late report cannot undo a release.
     ``not_found`` unless the agent is registered.
     """
+
+    cost = OF_A_HOST
 
     peer: str
     revision: int
@@ -140,6 +145,8 @@ class ReportFailures(Operation):
     registered.
     """
 
+    cost = OF_A_HOST
+
     peer: str
     failures: tuple[tuple[bytes, str], ...] = ()
     """Pairs of a content id and the reason why the agent cannot get that content."""
@@ -166,6 +173,8 @@ class ReleaseCopies(Operation):
     Reply: ``{"needed": [content...]}``, those that must stay. For an agent that is not registered
     they include all that have no name here: its store may belong to another cluster.
     """
+
+    cost = OF_A_HOST
 
     peer: str
     contents: tuple[bytes, ...]
@@ -274,6 +283,8 @@ class KeepVersion(Operation):
     Reply: as for ``copies``. Replaces what was asked for this version before.
     """
 
+    cost = OF_A_FLEET
+
     name: str
     copies: int = 2
     """The number of copies to keep. 0 stops keeping the version."""
@@ -342,6 +353,9 @@ class Drain(Operation):
     ``host``: the name of a host, or the peer id of one agent. Reply: ``{"agents": [peer...]}``, the
     first 100 that it means. ``not_found`` if there is none; with ``undo``, if it is not drained.
     """
+
+    cost = OF_A_FLEET
+    steers = True
 
     host: str
     undo: bool = False

@@ -11,6 +11,7 @@ from typing import Final
 
 from tracker_raft.errors import BadRequest
 from tracker_raft.fleet.protocol.agents import check_labels
+from tracker_raft.fleet.protocol.costs import OF_A_FLEET
 from tracker_raft.fleet.protocol.turns import AT_ONCE_MAX
 from tracker_raft.origins.protocol.placed_repos import PREFIX, repo_url
 from tracker_raft.protocol.fields import (
@@ -72,6 +73,9 @@ class AddPlacement(Operation):
     an end, or if it would remove the limit of a halted rollout. A paced placement also has
     ``at_once`` or ``at_once_percent``.
     """
+
+    cost = OF_A_FLEET
+    steers = True
 
     name: str
     on: str = ""
@@ -136,6 +140,9 @@ class EndPlacement(Operation):
     Reply: ``{"placements": [...]}``, those that ended, as in the reply to ``place``. ``not_found``
     when there is none. Agents may then remove the content when they need room.
     """
+
+    cost = OF_A_FLEET
+    steers = True
 
     name: str
     on: str = ""

@@ -7,6 +7,7 @@ of release 0.4.0 send, and that every agent sends to an older cluster.
 from __future__ import annotations
 
 from tracker_raft.errors import BadRequest
+from tracker_raft.fleet.protocol.costs import OF_A_FLEET, OF_A_TURN
 from tracker_raft.fleet.protocol.placements import AddPlacement
 from tracker_raft.fleet.protocol.presence import check_server
 from tracker_raft.fleet.protocol.turns import ReportTurn, TurnStep
@@ -32,6 +33,8 @@ class ReportSwitch(ReportTurn):
     The reply has more keys: ``runs`` and ``down`` as the trackers have recorded them, and ``back``
     if the host has a turn while the reference names a version that has been rolled out before.
     """
+
+    cost = OF_A_TURN
 
     runs: int = 0
     """The version that the host runs, or returns to while it is down; 0: none."""
@@ -70,6 +73,8 @@ class ReportRunning(Operation):
     The fields, the reply and the refusals are those of ``report_switch``.
     """
 
+    cost = OF_A_TURN
+
     peer: str
     run: int
     name: str
@@ -106,6 +111,9 @@ class SkipHost(Operation):
     that version. ``not_found`` without a placement or such a host; ``conflict`` without a limit.
     """
 
+    cost = OF_A_FLEET
+    steers = True
+
     name: str
     host: str
     """The host to skip, given by its name or by the peer id of its agent."""
@@ -131,6 +139,9 @@ class Preheat(AddPlacement):
 
     The placement in the reply has ``"fetch_only": true``. It cannot have a limit.
     """
+
+    cost = OF_A_FLEET
+    steers = False  # unlike its base
 
     def __post_init__(self) -> None:
         AddPlacement.__post_init__(self)

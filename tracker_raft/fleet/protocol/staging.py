@@ -135,6 +135,8 @@ class Stage(Operation):
     text}``. The fields about copies are those of ``keep``.
     """
 
+    steers = True
+
     name: str
     content: bytes
     push: int
@@ -216,6 +218,8 @@ class RenewStage(Operation):
     lease has ended.
     """
 
+    steers = True
+
     name: str
     content: bytes
     push: int
@@ -233,6 +237,8 @@ class CommitStage(Operation):
     former version of each tag, or 0. ``conflict`` if a later push has one of the tags,
     ``not_found`` if the lease has ended, ``outdated`` for an old signature.
     """
+
+    steers = True
 
     name: str
     content: bytes

@@ -13,6 +13,7 @@ from typing import Final
 from tracker_raft.config import MachineLimits
 from tracker_raft.errors import BadRequest, Unsupported
 from tracker_raft.fleet.protocol.agents import MESSAGE_BYTES_MAX
+from tracker_raft.fleet.protocol.costs import OF_A_FLEET, OF_A_TURN
 from tracker_raft.protocol.fields import (
     INTEGER_MAX,
     LABEL_BYTES_MAX,
@@ -94,6 +95,8 @@ class ReportTurn(Operation):
     ``not_found`` unless the agent is registered; ``conflict`` if that is with another ``run``.
     """
 
+    cost = OF_A_TURN
+
     peer: str
     run: int
     name: str
@@ -135,6 +138,9 @@ class RetryRollout(Operation):
 
     Reply: ``{"cleared": int}``. ``not_found`` without a placement.
     """
+
+    cost = OF_A_FLEET
+    steers = True
 
     name: str
 

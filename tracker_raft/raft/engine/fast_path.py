@@ -23,7 +23,7 @@ APPLY_BYTES_MAX: Final = 64 * 1024
 """The bytes of commands after which one step stops applying entries."""
 APPLY_S: Final = 0.005
 """The time after which one step begins no further entry. The leader has bounded the work of each
-(:mod:`tracker_raft.raft.proposals.work`), and where a step ends changes no state."""
+(:mod:`tracker_raft.protocol.costs`), and where a step ends changes no state."""
 ENTRY_BYTES_LEAST: Final = 64
 """The bytes that each entry counts toward :data:`APPLY_BYTES_MAX` beyond its command, however short
 that is."""

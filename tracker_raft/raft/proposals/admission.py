@@ -25,12 +25,6 @@ and well below any deadline."""
 LEAST = 1_000
 """The lowest that the measured rate sets the limit on operations under way. It allows for a burst
 after a quiet time, or a slow disk."""
-STEERING = frozenset(
-    {"open_session", "tag", "untag", "place", "unplace", "retry_rollout", "skip_host", "drain"}
-    | {"revoke", "stage", "renew_stage", "commit_stage"}
-)
-"""The writes that may exceed the limit by a quarter, so that a fleet's reports keep nobody from
-pushing, or from stopping a release."""
 WINDOW_S = 0.1
 RATE_START_PER_S = 1_000.0
 RETRY_MIN_S, RETRY_MAX_S = 0.05, 2.0

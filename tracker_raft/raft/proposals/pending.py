@@ -86,7 +86,7 @@ class PendingOperation:
         self.since_s = since_s
         self.op = op
         self.work = len(packed)
-        """What the operation takes of an entry (:mod:`tracker_raft.raft.proposals.work`)."""
+        """What the operation takes of an entry (:mod:`tracker_raft.protocol.costs`)."""
         self.handed_on = False
         self.unknown = False
         """Whether an attempt was proposed or forwarded and then lost, so that the operation may

@@ -50,7 +50,7 @@ class Proposals:
             pending_max=config.limits.intake_max,
             operation_bytes_max=timing.entry_bytes_max // 2,
             boundary=boundary,
-            placed=lambda: len(host.machine.placements.rollouts.current.all),
+            work_of=lambda op, size: host.machine.work_of(op, size),
         )
         self.reads = Reads(config, engine, partial(steps.request, StepKind.LOG), boundary)
         self.forwarding = Forwarding(

@@ -27,8 +27,8 @@ from collections.abc import Callable, Iterator, Sequence
 
 from tracker_raft import versions
 from tracker_raft.errors import Busy, NoLeader, OutcomeUnknown, P2PError, TooLarge
-from tracker_raft.protocol.commands import RENEW_MANY, Publish, too_early
-from tracker_raft.raft.proposals.admission import STEERING, AdmissionControl
+from tracker_raft.protocol.commands import RENEW_MANY, STEERING, Publish, too_early
+from tracker_raft.raft.proposals.admission import AdmissionControl
 from tracker_raft.raft.proposals.pending import (
     At,
     BatchCallback,
@@ -39,7 +39,6 @@ from tracker_raft.raft.proposals.pending import (
     ReplyCallback,
     error_of,
 )
-from tracker_raft.raft.proposals.work import work_of
 from tracker_raft.raft.proposals.write_log import SLOW_S, WriteLog
 from tracker_raft.support.boundary import Boundary
 
@@ -48,8 +47,8 @@ _PUBLISH = Publish.op
 
 
 class ProposalQueue:
-    """All operations of one tracker that are not answered yet. ``placed`` returns the number of
-    placed references, on which the work of a host's report depends."""
+    """All operations of one tracker that are not answered yet. ``work_of`` estimates what an
+    operation of a given name and size takes of an entry."""
 
     def __init__(
         self,
@@ -57,9 +56,9 @@ class ProposalQueue:
         pending_max: int,
         operation_bytes_max: int,
         boundary: Boundary | None = None,
-        placed: Callable[[], int] = int,
+        work_of: Callable[[str, int], int] = lambda op, size: size,
     ) -> None:
-        self._placed = placed
+        self._work_of = work_of
         self._boundary = boundary or Boundary()
         self.write_log = WriteLog(self._boundary)
         self.pending_max = pending_max
@@ -103,7 +102,7 @@ class ProposalQueue:
         control, boundary = self.admission, self._boundary
         pending = PendingOperation(packed, deadline_s, done, control, op, boundary, since_s)
         if op != _PUBLISH:
-            pending.work = work_of(op, len(packed), self._placed())
+            pending.work = self._work_of(op, len(packed))
         self._take_in(pending)
 
     def add_batch(
@@ -130,8 +129,8 @@ class ProposalQueue:
         op = RENEW_MANY if RENEW_MANY in kinds else kinds[-1] if kinds else ""
         pending = PendingBatch(packed, count, deadline_s, done, control, op, boundary, since_s)
         if kinds.count(_PUBLISH) < len(kinds):
-            size, placed = len(packed) // count, self._placed()
-            pending.work = sum(work_of(kind, size, placed) for kind in kinds)
+            size = len(packed) // count
+            pending.work = sum(self._work_of(kind, size) for kind in kinds)
         self._take_in(pending)
 
     def _has_reserve(self) -> bool:

@@ -7,15 +7,18 @@ import pytest
 
 from tracker_raft.config import RaftTiming
 from tracker_raft.errors import Busy
-from tracker_raft.machine import LOG_OPERATIONS
+from tracker_raft.machine import LOG_OPERATIONS, TrackerMachine
+from tracker_raft.protocol.commands import COSTS
+from tracker_raft.protocol.costs import SMALL
 from tracker_raft.raft.proposals.queue import ProposalQueue
-from tracker_raft.raft.proposals.work import COSTS
 
 BUDGET = RaftTiming().together_bytes
 
 
 def new_queue(names):
-    return ProposalQueue(pending_max=5000, operation_bytes_max=BUDGET, placed=lambda: names)
+    machine = TrackerMachine()
+    machine.placements.rollouts.current.all.update(dict.fromkeys(range(names)))
+    return ProposalQueue(pending_max=5000, operation_bytes_max=BUDGET, work_of=machine.work_of)
 
 
 @pytest.mark.parametrize(
@@ -45,7 +48,7 @@ def test_a_forwarded_batch_counts_each_of_its_operations():
 
 
 def test_each_cost_belongs_to_an_operation():
-    assert COSTS.keys() - LOG_OPERATIONS == {""}
+    assert {op for op, cost in COSTS.items() if cost != SMALL} - LOG_OPERATIONS == {""}
 
 
 def test_renewals_go_before_all_other_writes():
