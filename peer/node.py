@@ -32,6 +32,7 @@ from peer.files.listing import list_path
 from peer.files.resume import LocalPieces
 from peer.files.selection import Selection
 from peer.files.shareable import check_each
+from peer.fleet.delta.host_store import HostStore
 from peer.fleet.fetching.bad_releases import warn_of_bad_release
 from peer.fleet.fetching.host import Host
 from peer.following.follower import Following
@@ -55,6 +56,7 @@ from peer.transfer.announce.publishing import (
 )
 from peer.transfer.announce.service import SharingService
 from peer.transfer.announce.tracker_location import TrackerLocation
+from peer.transfer.announce.trackers import may_read
 from peer.transfer.download.downloader import Download, DownloadOptions
 from peer.transfer.download.pool import PeerPool
 from peer.transfer.download.request import FetchRequest, ResolvedRequest, until
@@ -288,6 +290,9 @@ class Peer:
                 limits=limits,
                 lease_s=in_seconds(lease_s),
                 watch_s=in_seconds(watch_s),
+                other_bases=functools.partial(
+                    HostStore, meant.agent, functools.partial(may_read, asked)
+                ),
                 tls=tls,
             )
             self._monitoring = None if http is None else self._serve_http(http)

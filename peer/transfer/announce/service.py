@@ -19,7 +19,6 @@ from peer.content.ranges import Ranges
 from peer.files.open_files import OpenFiles
 from peer.files.scan import Scanned
 from peer.files.shared_files import Content, MovingFiles, SharedFiles
-from peer.fleet.delta.host_store import HostStore
 from peer.limits import PeerLimits
 from peer.tasks import Scope, interrupted_by
 from peer.trackers import Trackers
@@ -30,7 +29,7 @@ from peer.transfer.announce.lease import PeerLease
 from peer.transfer.announce.place import ListenAddress, local_address
 from peer.transfer.announce.some_files import SomeFiles
 from peer.transfer.announce.tracker_location import TrackerLocation
-from peer.transfer.announce.trackers import may_read
+from peer.transfer.delta.sending import FindBase
 from peer.transfer.protocol.tls import PeerTls
 from peer.transfer.upload.seeder import Seeder
 from tracker_raft.config import Address, is_loopback
@@ -96,10 +95,12 @@ class SharingService:
         limits: PeerLimits,
         lease_s: float,
         watch_s: float,
+        other_bases: Callable[[Scope], FindBase],
         tls: PeerTls | None = None,
     ) -> None:
         """Set up the service without starting it. ``tls`` is the identity of this peer, with which
-        it may serve other machines."""
+        it may serve other machines. ``other_bases`` gets the scope of the service, and returns what
+        finds the base of a delta among the contents that are not served."""
         self._place = ListenAddress(
             settings.bind,
             settings.advertise,
@@ -115,7 +116,7 @@ class SharingService:
         self._trackers = trackers
         self._peer = peer
         self._zone = settings.zone
-        self._host_store = HostStore(settings.agent, partial(may_read, trackers), self._scope)
+        self._other_bases = other_bases(self._scope)
         self._tls = tls
         self._limits = limits
         self._lease_s = lease_s
@@ -245,7 +246,7 @@ class SharingService:
                     limits=self._limits,
                     tls=self._tls,
                     zone=self._zone,
-                    other_bases=self._host_store,
+                    other_bases=self._other_bases,
                     scope=self._scope,
                 )
             except LocalError as error:
