@@ -15,17 +15,15 @@ import threading
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import field
-from typing import Final, TypeVar
+from typing import Final
 
 from peer.trackers import Trackers
 from peer.transfer.download.downloader import NoSource
 from tracker_raft.errors import NotFound, P2PError
 from tracker_raft.protocol.commands import FileRecord
 from tracker_raft.protocol.signatures import time_of
+from tracker_raft.support.bounded import put_newest
 from tracker_raft.support.structs import dataclass
-
-K = TypeVar("K")
-V = TypeVar("V")
 
 PAUSE_S: Final = 60.0
 """A client is released from its version after this long without a request or a running response."""
@@ -138,7 +136,7 @@ class Holds:
                     "%g s. To get the new one, let it pause for %g s, or use another access key",
                     *(reference, BEHIND_S, PAUSE_S),
                 )
-            return _put(self._holds, (load, reference), hold)
+            return put_newest(self._holds, (load, reference), hold, ENTRIES_MAX)
 
     def reading(self, hold: Hold, change: int) -> None:
         """Count a file response of ``hold`` as begun (``change`` is 1) or ended (-1)."""
@@ -150,7 +148,7 @@ class Holds:
         is gone, perhaps to another client of the load than the one that got the failure."""
         with self._lock:
             content, sent_s = hold.paths.get(path, (hold.content, 0))
-            _put(hold.paths, path, (hold.content, now_s := self._now_s()), PATHS_MAX)
+            put_newest(hold.paths, path, (hold.content, now_s := self._now_s()), PATHS_MAX)
             return content != hold.content and now_s - sent_s < PAUSE_S
 
     def end(self, hold: Hold, path: str) -> None:
@@ -172,16 +170,8 @@ class Holds:
             before, time_s = self._seen.get(reference, (b"", 0))
             if before != content:
                 time_s = max(_signed_s(record) or int(self._date_s()), time_s + 1)
-            return _put(self._seen, reference, (content, time_s))[1]
+            return put_newest(self._seen, reference, (content, time_s), ENTRIES_MAX)[1]
 
 
 def _signed_s(record: FileRecord | None) -> int:
     return 0 if record is None else time_of(record.pointer or record.signature) // 1000
-
-
-def _put(table: dict[K, V], key: K, value: V, most: int = 0) -> V:
-    table.pop(key, None)
-    table[key] = value
-    if len(table) > (most or ENTRIES_MAX):
-        del table[next(iter(table))]
-    return value

@@ -42,6 +42,7 @@ from peer.transfer.download.downloader import Download, DownloadOptions
 from peer.transfer.download.request import FetchRequest, Resolved, ResolvedRequest
 from tracker_raft.errors import Busy, LocalError, NotFound, P2PError
 from tracker_raft.protocol.commands import FileRecord, parse_content_hex
+from tracker_raft.support.bounded import put_newest
 from tracker_raft.support.structs import dataclass
 
 INDEXES_MAX: Final = 16
@@ -199,10 +200,8 @@ class Reader:
 
     def _remember(self, content: bytes, manifest: Manifest) -> _Known:
         with self._lock:
-            known = self._known.pop(content, None) or _Known(Index(manifest))
-            self._known[content] = known
-            if len(self._known) > INDEXES_MAX:
-                del self._known[next(iter(self._known))]
+            known = self._known.get(content) or _Known(Index(manifest))
+            put_newest(self._known, content, known, INDEXES_MAX)
             return known
 
     def _manifest(self, content: bytes, request: FetchRequest | None) -> Manifest:

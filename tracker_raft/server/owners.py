@@ -26,6 +26,7 @@ from tracker_raft.machine import TrackerMachine
 from tracker_raft.protocol.commands import Level, brief
 from tracker_raft.protocol.wire import Message
 from tracker_raft.raft.replica import Replica
+from tracker_raft.support.bounded import put_newest
 from tracker_raft.versions import SESSIONS_GUARDED
 
 PROVEN_MAX: Final = 1_024
@@ -99,7 +100,5 @@ def _judge(
             f"request session {session} needs a secret that was not sent on this connection; "
             f"nothing was run. Each client must open its own session"
         )
-    if len(proven) >= PROVEN_MAX:
-        del proven[next(iter(proven))]
-    proven[session] = None
+    put_newest(proven, session, None, PROVEN_MAX)
     return None

@@ -39,6 +39,7 @@ from itertools import count
 from typing import TYPE_CHECKING, Protocol
 
 from tracker_raft.support.boundary import Boundary
+from tracker_raft.support.bounded import drop_oldest
 
 if TYPE_CHECKING:
     from asyncio import AbstractEventLoop
@@ -208,8 +209,7 @@ class RoundBudget:
             self._set_floods(share, 0)
             if share.used_s > self._now_s:
                 self._rested[share.source] = share.used_s
-                if len(self._rested) > RESTED_MAX:
-                    del self._rested[next(iter(self._rested))]
+                drop_oldest(self._rested, RESTED_MAX)
 
     @property
     def crowded(self) -> bool:

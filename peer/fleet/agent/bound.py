@@ -29,6 +29,7 @@ from peer.transfer.download.downloader import Cancelled
 from peer.transfer.download.request import Resolved
 from tracker_raft.errors import Forbidden, NotFound, P2PError, Refused
 from tracker_raft.protocol.commands import AgentReport
+from tracker_raft.support.bounded import drop_oldest
 from tracker_raft.support.output.units import size
 
 AT_ONCE_MAX: Final = 4
@@ -280,7 +281,6 @@ class BoundNames:
         with self._lock:
             self._contents[name, draft] = bytes(read.fetched.content)
             self.kept += 1
-            if len(self._contents) > REMEMBERED_MAX:
-                del self._contents[next(iter(self._contents))]
+            drop_oldest(self._contents, REMEMBERED_MAX)
         read_bytes, seconds = read.fetched.bytes_read, read.fetched.seconds
         self._on_event(f"{name}: here after {seconds:.1f} s, {size(read_bytes)} from its origin")

@@ -15,6 +15,7 @@ from peer.files.destination import explained, part_path
 from peer.files.scan import Scanned
 from peer.fleet.store import ContentStore
 from tracker_raft.errors import P2PError
+from tracker_raft.support.bounded import drop_oldest
 
 UNFINISHED_MAX: Final = 256
 
@@ -82,8 +83,7 @@ class UnfinishedReads:
         """Record that pieces of ``name`` arrive in the partial of ``draft``."""
         with self._lock:
             self._unfinished[name] = _Unfinished(draft, _shape(manifest))
-            if len(self._unfinished) > UNFINISHED_MAX:
-                del self._unfinished[next(iter(self._unfinished))]
+            drop_oldest(self._unfinished, UNFINISHED_MAX)
 
     def finished(self, name: str) -> None:
         with self._lock:

@@ -21,6 +21,7 @@ from peer.reading.references import meanings
 from peer.support.own_changes import is_outdated, last_push, moment
 from tracker_raft.errors import BadRequest, NotFound, P2PError
 from tracker_raft.protocol.commands import FileRecord, parse_content_hex
+from tracker_raft.support.bounded import drop_oldest
 from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system import real_time as time
 
@@ -280,8 +281,7 @@ class Names:
                     entries[name] = _LookUp(found if is_it else None, asked, until_s)
                 if is_it:
                     break
-            while len(entries) > LOOKUPS_MAX:
-                del entries[next(iter(entries))]
+            drop_oldest(entries, LOOKUPS_MAX)
         return known[found.asked][:2] if found and found.asked in known else (found, asked)
 
     def _resolve(self, names: list[str]) -> Resolved | None:

@@ -28,6 +28,7 @@ from weakref import WeakKeyDictionary
 from peer.gateways.holds import BEHIND_S, PAUSE_S, Hold, VersionGone
 from peer.support.own_changes import is_outdated_on_request, last_push, moment
 from peer.transfer.download.request import Resolved
+from tracker_raft.support.bounded import drop_oldest
 from tracker_raft.support.output.last_resort import always_heard
 
 REFERENCES_MAX: Final = 10_000
@@ -164,8 +165,7 @@ class Scans:
             scan = _Scan(found, asked, Hold(found.content, 0, now_s, now_s), family, 0, threads)
             scan.tell_family(chooses=True)
         self._scans[reference] = scan
-        if len(self._scans) > REFERENCES_MAX:
-            del self._scans[next(iter(self._scans))]
+        drop_oldest(self._scans, REFERENCES_MAX)
         return scan
 
     def reading(self, reference: str) -> Callable[[int], None] | None:

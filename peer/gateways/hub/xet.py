@@ -25,6 +25,7 @@ from peer.gateways.hub.upstream import Hub
 from peer.gateways.pull_through.opening import Opener
 from tracker_raft.config import MIB
 from tracker_raft.errors import BadRequest
+from tracker_raft.support.bounded import put_newest
 from tracker_raft.support.http.messages import Part, Request, Response, part_of
 
 PREFIX: Final = "/p2p-xet/"
@@ -72,9 +73,7 @@ class XetService:
             self._hub.file(revision, next(iter(paths.values())))
             ticket = _Ticket(revision, paths)
         with self._lock:
-            ticket = self._tickets[key] = self._tickets.pop(key, ticket)
-            if len(self._tickets) > TICKETS_MAX:
-                del self._tickets[next(iter(self._tickets))]
+            ticket = put_newest(self._tickets, key, self._tickets.get(key, ticket), TICKETS_MAX)
         address, until = f"{own_address(request)}{PREFIX}{ticket.id}", int(time.time()) + TOKEN_S
         headers = (
             ("X-Xet-Cas-Url", address),

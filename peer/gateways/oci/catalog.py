@@ -35,6 +35,7 @@ from peer.origins.oci.manifests import BadManifest, Descriptor, Manifest
 from peer.origins.oci.names import SCHEME, Repository, hash_of, is_digest
 from peer.tasks import Scope
 from tracker_raft.errors import P2PError, Unavailable
+from tracker_raft.support.bounded import put_newest
 from tracker_raft.support.structs import dataclass
 
 FRESH_S: Final = 5.0
@@ -300,11 +301,9 @@ class Catalog:
         own, so that outages are tracked separately."""
         name = repository.registry
         with self._lock:
-            found = self._questions.pop(name, None)
+            found = self._questions.get(name)
             found = found or Questions(name, name, self._answers, self._scope, refusal_of)
-            self._questions[name] = found
-            if len(self._questions) > REGISTRIES_MAX:
-                del self._questions[next(iter(self._questions))]
+            put_newest(self._questions, name, found, REGISTRIES_MAX)
         return found
 
 

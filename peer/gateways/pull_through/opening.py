@@ -21,6 +21,7 @@ from peer.origins.checking import new_hashes
 from peer.tasks import Cancel, Scope, interrupted_by, wait_for
 from tracker_raft.config import MIB
 from tracker_raft.errors import BadRequest, P2PError, Unavailable
+from tracker_raft.support.bounded import put_newest
 from tracker_raft.support.http.messages import Request, part_of
 
 PASSED_SHARE: Final = 16
@@ -140,9 +141,8 @@ class Opener:
         if not blob.passes_ranges or blob.size <= LARGE_BYTES or self._files.is_fetched(blob):
             return False
         with self._lock:
-            total = self._passed[blob.digest] = self._passed.pop(blob.digest, 0) + count
-            if len(self._passed) > PASSED_MAX:
-                del self._passed[next(iter(self._passed))]
+            total = self._passed.get(blob.digest, 0) + count
+            put_newest(self._passed, blob.digest, total, PASSED_MAX)
         if total > blob.size // PASSED_SHARE:
             return False
         return total <= OFFERED_BYTES or not self._files.is_offered(blob)

@@ -18,6 +18,7 @@ from peer.gateways.pull_through.blob import Refusal
 from peer.origins.files import WAIT_MAX_S
 from peer.tasks import Job, Jobs, Scope, interrupted_by, result_of, wait_for
 from tracker_raft.errors import P2PError, Unavailable
+from tracker_raft.support.bounded import put_newest
 
 PATIENCE_S: Final = 3.0
 """How long a caller normally waits for an upstream that does not answer."""
@@ -60,10 +61,8 @@ class Recent:
 
     def keep(self, key: str, authorization: str, value: Any, for_s: float) -> None:
         with self._lock:
-            self._values.pop((key, authorization), None)
-            self._values[key, authorization] = self._now_s() + for_s, value
-            if len(self._values) > self._count_max:
-                del self._values[next(iter(self._values))]
+            kept = self._now_s() + for_s, value
+            put_newest(self._values, (key, authorization), kept, self._count_max)
 
 
 class Questions:

@@ -50,6 +50,7 @@ from peer.origins.oci.names import (
 )
 from peer.origins.replies import extent_of
 from peer.origins.session import NotAllowed, Session, chunks_of, is_same_server
+from tracker_raft.support.bounded import put_newest
 
 TOKENS_MAX: Final = 256
 TOKEN_REPLY_BYTES_MAX: Final = 64 * 1024
@@ -414,10 +415,8 @@ class _Tokens:
 
     def put(self, repository: Repository, login: str, answer: str, life_s: float) -> None:
         with self._lock:
-            self._kept.pop((repository, login), None)
-            self._kept[repository, login] = answer, time.monotonic() + life_s
-            if len(self._kept) > TOKENS_MAX:
-                del self._kept[next(iter(self._kept))]
+            kept = answer, time.monotonic() + life_s
+            put_newest(self._kept, (repository, login), kept, TOKENS_MAX)
 
 
 def _length_of(reply: Reply) -> int:

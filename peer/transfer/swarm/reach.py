@@ -18,6 +18,7 @@ from functools import lru_cache
 
 from peer.limits import DEFAULT_TUNING, Tuning
 from tracker_raft.support.backoff import backoff_s
+from tracker_raft.support.bounded import put_newest
 from tracker_raft.support.structs import dataclass
 
 FRUITLESS_MAX = 5
@@ -86,12 +87,11 @@ class Dials:
 
     def began(self, address: str, peer: str) -> None:
         """Record that ``peer`` is being dialled at ``address``. :meth:`ended` must follow."""
-        place = self._places.setdefault(address, _Place())
+        place = self._places.get(address) or _Place()
         place.peer = peer
         place.connections += 1
-        self._places.move_to_end(address)
-        while len(self._places) > ADDRESSES_MAX:  # the connected ones are few and recent
-            self._places.popitem(last=False)
+        # The connected addresses are few and recent, so none of them is dropped.
+        put_newest(self._places, address, place, ADDRESSES_MAX)
 
     def ended(self, address: str, now_s: float, *, failed: bool, fruitless: bool) -> None:
         """Record the end of a connection to ``address``.

@@ -18,6 +18,7 @@ from collections.abc import Callable
 
 from tracker_raft.errors import BadRequest
 from tracker_raft.identity.tickets import Tickets
+from tracker_raft.support.bounded import put_newest
 from tracker_raft.support.system import real_time as time
 
 CONTENTS_MAX = 64
@@ -63,10 +64,7 @@ class Access:
                 raise BadRequest(f"over {INVALID_MAX} invalid tickets")
             return
         self._invalid = 0
-        self._ends.pop(content, None)
-        self._ends[content] = until_ms, ticket
-        if len(self._ends) > CONTENTS_MAX:
-            del self._ends[next(iter(self._ends))]
+        put_newest(self._ends, content, (until_ms, ticket), CONTENTS_MAX)
 
     def allows(self, content: bytes) -> bool:
         """Return whether the peer may have ``content`` now."""

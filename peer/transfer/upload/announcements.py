@@ -27,6 +27,7 @@ from peer.transfer.swarm.zone_order import NO_SELECTION
 from peer.transfer.upload.first_copies import FirstCopies, Proposals
 from tracker_raft.errors import NotFound
 from tracker_raft.protocol.commands import PeerRecord
+from tracker_raft.support.bounded import put_newest
 
 RUNS_PER_FRAME_MAX = 1000
 """The most runs of pieces in one announcement. At two numbers each, they are far below a frame's 64
@@ -226,10 +227,7 @@ class Announcements:
         if proposals is None:
             pieces = content.manifest.pieces
             proposals = Proposals(pieces.count, self._begin, block_pieces(pieces))
-            self._proposals[content.id] = proposals
-        self._proposals.move_to_end(content.id)
-        if len(self._proposals) > FIRST_COPIES_MAX:
-            self._proposals.popitem(last=False)
+        put_newest(self._proposals, content.id, proposals, FIRST_COPIES_MAX)
         return proposals
 
     def _copies(self, content: bytes, is_far: bool) -> FirstCopies | None:

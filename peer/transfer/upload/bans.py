@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from collections import OrderedDict
 
+from tracker_raft.support.bounded import put_newest
 from tracker_raft.support.structs import dataclass
 
 BREACHES_MAX = 8
@@ -39,10 +40,8 @@ class Bans:
         """Count a protocol violation, and return whether the address is banned now."""
         found = self._sources.get(source)
         if found is None or now_s - found.since_s > WINDOW_S:
-            found = self._sources[source] = _Source(0, now_s)
-        self._sources.move_to_end(source)
-        while len(self._sources) > SOURCES_MAX:
-            self._sources.popitem(last=False)
+            found = _Source(0, now_s)
+        put_newest(self._sources, source, found, SOURCES_MAX)
         found.count += 1
         if found.count < BREACHES_MAX:
             return False

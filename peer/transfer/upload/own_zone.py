@@ -14,6 +14,8 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
+from tracker_raft.support.bounded import put_newest
+
 NEAR_TURNS: Final = 8
 RETURN_S, RETURN_PART = 0.02, 0.5
 """A near receiver gets this time to ask again, but at most this part of the time of its run."""
@@ -33,10 +35,9 @@ class OwnZone:
 
     def ended(self, content: bytes, began_s: float, now_s: float) -> None:
         """Record the end of a near run that began at ``began_s``."""
-        turns = self._near.pop(content, _Near()).turns + 1
-        self._near[content] = _Near(turns, now_s + min(RETURN_S, RETURN_PART * (now_s - began_s)))
-        if len(self._near) > CONTENTS_MAX:
-            del self._near[next(iter(self._near))]
+        turns = self._near.get(content, _Near()).turns + 1
+        near = _Near(turns, now_s + min(RETURN_S, RETURN_PART * (now_s - began_s)))
+        put_newest(self._near, content, near, CONTENTS_MAX)
 
     def far_began(self, content: bytes) -> None:
         if content in self._near:

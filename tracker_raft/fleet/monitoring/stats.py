@@ -17,6 +17,7 @@ from tracker_raft.admin.monitoring.stats import Measured, origin
 from tracker_raft.admin.monitoring.verdict import judge_fleet
 from tracker_raft.fleet.monitoring import summary as fleet
 from tracker_raft.protocol.access import Actor
+from tracker_raft.support.bounded import put_newest
 from tracker_raft.support.http.documents import Document
 
 DOCUMENTS_MAX: Final = 64
@@ -42,10 +43,8 @@ class FleetStats:
         self._documents: dict[str, Document[bytes]] = {}
 
     async def get(self, actor: Actor) -> bytes:
-        document = self._documents.pop(actor.key, None) or Document(partial(self._make, actor))
-        self._documents[actor.key] = document
-        if len(self._documents) > DOCUMENTS_MAX:
-            del self._documents[next(iter(self._documents))]
+        document = self._documents.get(actor.key) or Document(partial(self._make, actor))
+        put_newest(self._documents, actor.key, document, DOCUMENTS_MAX)
         return await document.get()
 
     async def _scan(self) -> bool:

@@ -58,6 +58,7 @@ from tracker_raft.raft.membership.refusals import (
     other_history,
 )
 from tracker_raft.raft.membership.stored_history import Origin
+from tracker_raft.support.bounded import drop_oldest
 from tracker_raft.support.structs import dataclass
 
 
@@ -289,8 +290,7 @@ class Membership:
             for member in before.configuration.members:
                 if (member.node, member.incarnation) not in kept:
                     self._gone[member.node, member.incarnation] = member
-        while len(self._gone) > RETIRED_MAX:
-            del self._gone[next(iter(self._gone))]
+        drop_oldest(self._gone, RETIRED_MAX)
 
     # -- what others show ------------------------------------------------------------------------
 

@@ -20,6 +20,7 @@ from collections.abc import Callable, Hashable
 from typing import NamedTuple, Protocol
 
 from tracker_raft.errors import Busy, LimitReached, P2PError
+from tracker_raft.support.bounded import drop_oldest, put_newest
 
 RETRY_S = 1.0
 SESSION_PART = 16
@@ -223,8 +224,7 @@ class RecentGrants:
             buckets.append((since, count + 1))
         else:
             buckets.append((now_ms, 1))
-            if len(self._given) > self._owners_max:
-                del self._given[next(iter(self._given))]
+            drop_oldest(self._given, self._owners_max)
 
 
 class RequestRates:
@@ -237,13 +237,11 @@ class RequestRates:
 
     def take(self, owner: str, per_s: int, now_s: float) -> None:
         """Count a request. Raises :class:`Busy` if it must not run."""
-        paid_s = max(self._paid_s.pop(owner, now_s), now_s)
+        paid_s = max(self._paid_s.get(owner, now_s), now_s)
         late_s = paid_s + 1 / per_s - now_s - 1
         if late_s <= 0:
             paid_s += 1 / per_s
-        self._paid_s[owner] = paid_s
-        if len(self._paid_s) > self._owners_max:
-            del self._paid_s[next(iter(self._paid_s))]
+        put_newest(self._paid_s, owner, paid_s, self._owners_max)
         if late_s > 0:
             raise Busy(
                 f"your quota is {per_s} requests per second at each tracker; this one was not run",
