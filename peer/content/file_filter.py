@@ -18,6 +18,7 @@ from collections.abc import Callable, Sequence
 from peer.content.manifest import FileEntry, Kind, Manifest, Symlink
 from peer.content.ranges import Ranges
 from tracker_raft.errors import BadRequest
+from tracker_raft.support.checks import is_plain_path
 from tracker_raft.support.structs import dataclass
 
 PATTERNS_MAX = 100
@@ -120,7 +121,7 @@ def compile_patterns(patterns: Sequence[str]) -> re.Pattern[str]:
 
 def _translate(pattern: str) -> str:
     segments = [segment for segment in pattern.split("/") if segment not in ("", ".")]
-    if not segments or ".." in segments:
+    if not segments or not is_plain_path("/".join(segments)):
         raise BadRequest(f"pattern {pattern!r} names nothing inside the directory")
     anywhere = "/" not in pattern.rstrip("/")
     text = "(?:.*/)?" if anywhere else ""

@@ -42,6 +42,7 @@ from peer.content.pieces import HASH_BYTES, PieceMap
 from peer.limits import ManifestLimits
 from tracker_raft.errors import BadRequest, TooLarge
 from tracker_raft.protocol.commands import check_int
+from tracker_raft.support.checks import is_plain_path
 from tracker_raft.support.structs import dataclass
 
 FORMAT = 1
@@ -171,10 +172,10 @@ def check_path(path: object) -> str:
     if type(path) is not str:
         raise BadRequest(f"path is {type(path).__name__}, expected text")
     _check_text("path", path, LIMITS.path_bytes_max)
-    for segment in path.split("/"):
-        if segment in ("", ".", ".."):
-            raise BadRequest(f"path {path!r} has an empty, '.' or '..' segment")
-        if len(segment) * 4 > LIMITS.segment_bytes_max:
+    if not is_plain_path(path):
+        raise BadRequest(f"path {path!r} has an empty, '.' or '..' segment")
+    if len(path) * 4 > LIMITS.segment_bytes_max:
+        for segment in path.split("/"):
             size = len(segment.encode())
             if size > LIMITS.segment_bytes_max:
                 raise BadRequest(

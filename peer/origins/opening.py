@@ -8,13 +8,13 @@ URLs.
 
 from __future__ import annotations
 
-import re
 import urllib.parse
 from collections.abc import Sequence
 
 from peer.origins.files import Origin, OriginError, how_to_allow
 from peer.origins.urls import WEB, encoded_url
 from tracker_raft.origins.protocol.image_names import names_a_registry
+from tracker_raft.support.checks import is_plain_path
 
 _S3 = ("s3://", "s3a://")
 
@@ -55,7 +55,7 @@ def is_listed(url: str, allowed: Sequence[str]) -> bool:
     path = url.partition("?")[0] if url.startswith(WEB) else url  # others have no queries
     path = urllib.parse.unquote(path)
     is_chain = "::" in path and not url.startswith((*WEB, *_S3, "file://"))  # to fsspec
-    if is_chain or ".." in re.split("[/@]", path):
+    if is_chain or not is_plain_path(path.replace("@", "/"), allowed=("", ".")):
         return False  # it may lead anywhere
     return any(
         url == one or url.startswith(one if one.endswith("/") else f"{one}/")

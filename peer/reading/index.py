@@ -16,6 +16,7 @@ from typing import Final, NamedTuple
 from peer.content.manifest import FileEntry, Kind, Manifest
 from peer.content.tree import FileTree
 from tracker_raft.errors import NotFound
+from tracker_raft.support.checks import is_plain_path
 
 _PATH: Final = attrgetter("path")
 
@@ -51,7 +52,7 @@ class Index:
 
     def _find(self, path: str) -> int | None:
         number = self.manifest.number_of(path)
-        if number is None and self.manifest.links and {"", ".", ".."}.isdisjoint(path.split("/")):
+        if number is None and self.manifest.links and is_plain_path(path):
             target = self.tree.find(path)
             return None if target is None else self.manifest.number_of(target)
         return number

@@ -17,6 +17,7 @@ from tracker_raft.support.checks import INTEGER_MAX as INTEGER_MAX
 from tracker_raft.support.checks import LABEL_BYTES_MAX as LABEL_BYTES_MAX
 from tracker_raft.support.checks import brief as brief
 from tracker_raft.support.checks import check_text as check_text
+from tracker_raft.support.checks import is_plain_path
 from tracker_raft.support.output.escape import has_hidden
 
 NAME_BYTES_MAX = 512
@@ -117,7 +118,7 @@ def check_name(value: object) -> str:
     name = check_text("name", value, NAME_BYTES_MAX, empty=False)
     if "@" in name:
         raise BadRequest(f"name {name!r} has an '@', which separates a name from its version")
-    if not {"", ".", ".."}.isdisjoint(name.split("/")):
+    if not is_plain_path(name):
         raise BadRequest(f"name {name!r} has an empty, '.' or '..' segment")
     if _CONTENT_HEX.fullmatch(name):
         raise BadRequest(f"name {name!r} looks like a content id")

@@ -16,6 +16,7 @@ CONTENT_HEX_CHARS = 64
 # Listed here because str.isprintable() depends on the Unicode tables of the running Python: two
 # trackers on different versions could decide one operation differently.
 _CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f\u200e\u200f\u2028-\u202e\u2066-\u2069]")
+_NO_NAMES = frozenset({"", ".", ".."})
 BRIEF_CHARS = 80
 """Characters of a received value that an error text or a log line quotes."""
 
@@ -35,6 +36,13 @@ def brief(value: object) -> str:
     if isinstance(value, (bytes, tuple, list, dict)):
         return f"{type(value).__name__} of {len(value)}"
     return type(value).__name__
+
+
+def is_plain_path(path: str, *, allowed: tuple[str, ...] = ()) -> bool:
+    """Return whether each segment of ``path`` is a name: none is empty, ``.`` or ``..``, except
+    those that are ``allowed``. Such a path cannot lead out of its directory."""
+    refused = _NO_NAMES.difference(allowed) if allowed else _NO_NAMES
+    return refused.isdisjoint(path.split("/"))
 
 
 def check_text(what: str, value: object, bytes_max: int, *, empty: bool = True) -> str:

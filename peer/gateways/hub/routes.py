@@ -7,6 +7,7 @@ from typing import Final
 from urllib.parse import unquote
 
 from peer.gateways.hub.listing import HubRefusal, Repo
+from tracker_raft.support.checks import is_plain_path
 from tracker_raft.support.structs import dataclass
 
 KINDS: Final = ("models", "datasets", "spaces", "kernels")
@@ -38,7 +39,7 @@ def route_of(target: str) -> Route:
     """Parse a request's target into a route, or raise :class:`HubRefusal`. ``target`` must still be
     percent-encoded, because a revision may contain a slash."""
     parts = [unquote(part) for part in target.partition("?")[0].strip("/").split("/")]
-    if not {".", ".."}.isdisjoint("/".join(parts).split("/")):
+    if not is_plain_path("/".join(parts), allowed=("",)):
         raise HubRefusal("a path must have no '.' or '..' segment", 400)
     if parts[0] == "api":
         if "xet-write-token" in parts[3:5]:

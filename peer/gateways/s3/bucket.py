@@ -28,6 +28,7 @@ from peer.transfer.download.downloader import NoSource
 from tracker_raft.errors import BadRequest, Forbidden, NotFound, Unavailable
 from tracker_raft.protocol.commands import FileRecord, parse_content_hex
 from tracker_raft.protocol.fields import NAME_BYTES_MAX, check_text
+from tracker_raft.support.checks import is_plain_path
 
 _LAST: Final = "\U0010ffff"
 
@@ -123,7 +124,7 @@ class Bucket:
     def _place(self, key: str) -> ResolvedKey:
         if not self._may_read(key):
             raise self._denied()
-        if not {"", ".", ".."}.isdisjoint(key.split("/")):
+        if not is_plain_path(key):
             raise NotFound("a key must have no empty, '.' or '..' segment")
         found, path = self._reader.resolve(key, or_bound=True)
         if not self._may_read(found.asked):  # a shorter name than the opened one
@@ -180,7 +181,7 @@ class Bucket:
             try:
                 place = self._place(directory)
             except NotFound:
-                if "@" in directory and {"", ".", ".."}.isdisjoint(directory.split("/")):
+                if "@" in directory and is_plain_path(directory):
                     raise  # a missing tag is not an empty directory
             except BadRequest:
                 pass
