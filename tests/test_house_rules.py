@@ -337,6 +337,18 @@ def test_only_the_task_model_and_piece_connections_start_threads() -> None:
     offenders(sorted(OWN_THREADS.keys() - found.values()), "in OWN_THREADS without a thread")
 
 
+def test_only_one_module_calls_flock() -> None:
+    """Broken: a lock whose refusal or whose fate in a forked child differs from all others."""
+    found = [
+        f"{shown(path)}:{line}"
+        for path in sources(*PACKAGES)
+        if shown(path) != "tracker_raft/support/system/locks.py"
+        for used, line in outside(path)
+        if used == "fcntl.flock"
+    ]
+    offenders(found, "locks go through tracker_raft.support.system.locks")
+
+
 NAMES_TRACKERS = re.compile(r"(^|\.)_?(trackers|client)$")
 TRACKER_TYPES = re.compile(r"\b(TrackerClient|ForeignClient|\w*Trackers)\b")
 

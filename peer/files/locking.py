@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Final
 
 from peer.files.volume import takes_locks
+from tracker_raft.support.system import locks
 
 NO_LOCKS: Final = (errno.ENOSYS, errno.ENOLCK, errno.EOPNOTSUPP, errno.EINVAL)
 """The error numbers with which a file system says that it has no locks."""
@@ -31,10 +32,8 @@ def take_lock(fd: int, part: Path, *, far_byte: bool = False) -> None:
     with _refusal_explained(part):
         if far_byte and hasattr(fcntl, "F_OFD_SETLK"):
             fcntl.fcntl(fd, fcntl.F_OFD_SETLK, _FAR_BYTE)
-        elif _has_far_lock(fd):
+        elif _has_far_lock(fd) or not locks.try_lock(fd):
             raise _held()
-        else:
-            fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
 
 
 def is_locked(fd: int, part: Path) -> bool:
@@ -43,10 +42,9 @@ def is_locked(fd: int, part: Path) -> bool:
         return True
     try:
         with _refusal_explained(part):
-            fcntl.flock(fd, fcntl.LOCK_SH | fcntl.LOCK_NB)
+            return not locks.try_lock(fd, shared=True)
     except OSError as error:
         return isinstance(error, BlockingIOError)
-    return False
 
 
 @contextmanager

@@ -11,7 +11,6 @@ keeps owners and modes (:mod:`tracker_raft.support.system.own_files`).
 from __future__ import annotations
 
 import errno
-import fcntl
 import os
 import stat
 from collections.abc import Callable, Iterator
@@ -20,6 +19,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from peer.files.removal import remove
+from tracker_raft.support.system import locks
 from tracker_raft.support.system.rights import Rights, rights_of
 
 NO_ROOM: Final = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
@@ -97,8 +97,7 @@ def _makes_a_file(directory: Path) -> bool:
 def takes_locks(directory: Path) -> bool:
     """Return whether a new file in ``directory`` can be locked."""
     with suppress(OSError), _new_file(directory) as (fd, _):
-        fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        return True
+        return locks.try_lock(fd)
     return False
 
 
@@ -140,7 +139,7 @@ def _examine(fd: int, path: Path) -> Volume:
     status = os.fstat(fd)
     keeps_modes, has_acls = _keeps_modes(fd), _has_acls(fd)
     in_place = _works(lambda: os.ftruncate(fd, 2)) and _works(lambda: _overwrite(path))
-    is_locked = in_place and _works(lambda: fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB))
+    is_locked = in_place and _works(lambda: locks.try_lock(fd))
     return Volume(
         status.st_uid,
         status.st_gid,

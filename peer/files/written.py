@@ -7,7 +7,6 @@ recognised counts as the user's.
 
 from __future__ import annotations
 
-import fcntl
 import hashlib
 import logging
 import os
@@ -23,7 +22,7 @@ from typing import Final
 from peer.content.manifest import FileEntry, Manifest, content_id, decode, parents_of
 from peer.files.destination import folded
 from tracker_raft.errors import P2PError
-from tracker_raft.support.system import forks
+from tracker_raft.support.system import forks, locks
 from tracker_raft.support.system.own_files import write_whole
 from tracker_raft.support.system.user_dirs import user_state
 
@@ -57,8 +56,8 @@ def _remove_if_gone(records: Path) -> None:
     link = records / "destination"
     if time.time() - records.stat().st_mtime > KEPT_S and link.is_symlink() and not link.exists():
         with (records / "follower").open("a") as mark:  # another host may share this home
-            fcntl.flock(mark, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            shutil.rmtree(records)
+            if locks.try_lock(mark.fileno()):
+                shutil.rmtree(records)
 
 
 class WrittenVersions:
@@ -107,12 +106,10 @@ class WrittenVersions:
             is_alone = True
             if self._directory is not None:
                 mark = self._directory / "follower"
-                try:
+                with suppress(OSError):
                     fd = forks.uninherited(lambda: os.open(mark, os.O_RDWR | os.O_CREAT, 0o600))
                     held.callback(forks.close, fd)
-                    fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
-                except OSError as error:
-                    is_alone = not isinstance(error, BlockingIOError)
+                    is_alone = locks.try_lock(fd)
             yield is_alone
 
     def _files(self) -> list[Path]:

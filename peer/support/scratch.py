@@ -7,7 +7,6 @@ a lock.
 
 from __future__ import annotations
 
-import fcntl
 import os
 import shutil
 import tempfile
@@ -17,6 +16,7 @@ from pathlib import Path
 from typing import Final
 
 from tracker_raft.errors import LocalError
+from tracker_raft.support.system import locks
 
 PREFIX: Final = "p2p-scratch-"
 
@@ -72,8 +72,9 @@ def _lock(directory: Path, ends: ExitStack, *, without_locks: bool = True) -> bo
     """Lock a directory until ``ends`` closes. Return ``without_locks`` if its disk has none."""
     try:
         ends.callback(os.close, fd := os.open(directory, os.O_DIRECTORY | os.O_NOFOLLOW))
-        fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
-    except (FileNotFoundError, BlockingIOError):
+        if not locks.try_lock(fd):
+            return False
+    except FileNotFoundError:
         return False
     except OSError:
         return without_locks

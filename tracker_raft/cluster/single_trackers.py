@@ -6,7 +6,6 @@ process, so a file that a killed tracker left behind does not count.
 
 from __future__ import annotations
 
-import fcntl
 import json
 import logging
 import os
@@ -16,7 +15,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from tracker_raft.errors import LocalError
-from tracker_raft.support.system import forks
+from tracker_raft.support.system import forks, locks
 from tracker_raft.support.system.own_files import (
     is_locked,
     make_directories,
@@ -68,7 +67,7 @@ def _record(directory: Path, tracker: SingleTracker, stack: ExitStack) -> None:
     descriptor = forks.register(open_own(new, os.O_WRONLY | os.O_CREAT | os.O_EXCL))
     stack.callback(os.close, descriptor)
     stack.callback(_remove, new, path)
-    fcntl.flock(descriptor, fcntl.LOCK_EX)
+    locks.lock(descriptor)
     value = {"data_dir": str(tracker.data_dir), "address": tracker.address}
     os.write(descriptor, json.dumps(value).encode())
     new.replace(path)

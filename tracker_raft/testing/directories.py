@@ -8,7 +8,6 @@ ended, each recognised by its recorded time of birth (:mod:`tracker_raft.cluster
 
 from __future__ import annotations
 
-import fcntl
 import os
 import shutil
 import stat
@@ -18,6 +17,7 @@ from pathlib import Path
 
 from tracker_raft.cluster import Cluster
 from tracker_raft.errors import P2PError
+from tracker_raft.support.system import locks
 
 PREFIX = "p2p-chaos-"
 LOCK_NAME = "in-use"
@@ -31,7 +31,7 @@ class RunDirectory:
         self.path = Path(tempfile.mkdtemp(prefix=PREFIX))
         new = self.path / "new"
         self._lock = os.open(new, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
-        fcntl.flock(self._lock, fcntl.LOCK_EX)
+        locks.lock(self._lock)
         new.rename(self.path / LOCK_NAME)  # locked before another process can find it
         self._open = True
 
@@ -77,12 +77,13 @@ def _remove_if_left(path: Path) -> bool:
     except OSError:
         return False  # kept, or being made at this moment
     try:
-        fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        if not locks.try_lock(lock):
+            return False  # in use
         with suppress(P2PError):  # killed before there was a cluster
             Cluster.attach(path / DATA_NAME).down(grace_s=0)
         shutil.rmtree(path, ignore_errors=True)
     except OSError:
-        return False  # in use
+        return False
     finally:
         os.close(lock)
     return True

@@ -11,7 +11,6 @@ The processes stay, because most of the time of a start goes to imports.
 
 from __future__ import annotations
 
-import fcntl
 import shutil
 import signal
 from contextlib import closing
@@ -23,6 +22,7 @@ from tracker_raft.identity import credentials
 from tracker_raft.machine import TrackerMachine
 from tracker_raft.raft.log.directory import Directory
 from tracker_raft.raft.snapshot import file as snapshot_file
+from tracker_raft.support.system import locks
 from tracker_raft.support.system import real_time as time
 
 if TYPE_CHECKING:
@@ -39,7 +39,7 @@ def start_empty(group: NodeGroup, directory: Path, last_index: int, until: float
     ``last_index``. Raises :class:`LocalError` and ``OSError``."""
     nodes = group.layout.ids
     with (directory / GATE_NAME).open("a") as gate:
-        fcntl.flock(gate, fcntl.LOCK_EX)
+        locks.lock(gate.fileno())
         try:
             _stop(group, directory, until)
             state = _empty_state((last_index // INDEX_STEP + 2) * INDEX_STEP)
@@ -48,7 +48,7 @@ def start_empty(group: NodeGroup, directory: Path, last_index: int, until: float
         finally:
             for node in nodes:
                 _request(directory, node).unlink(missing_ok=True)
-            fcntl.flock(gate, fcntl.LOCK_UN)  # a forked child may have the descriptor too
+            locks.unlock(gate.fileno())  # a forked child may have the descriptor too
     for place in group.layout.nodes:
         if group.processes.find(place.node) is None:  # another program, which knows no gate
             group.start(place)
@@ -63,7 +63,7 @@ def must_start_again(directory: Path, node: str) -> bool:
     except FileNotFoundError:
         return False
     with (directory / GATE_NAME).open() as gate:
-        fcntl.flock(gate, fcntl.LOCK_SH)
+        locks.lock(gate.fileno(), shared=True)
     return True
 
 

@@ -4,7 +4,6 @@ socket."""
 from __future__ import annotations
 
 import errno
-import fcntl
 import os
 import secrets
 import shlex
@@ -26,7 +25,7 @@ from peer.fleet.store.disk import DISK
 from tracker_raft.errors import BadRequest, LocalError
 from tracker_raft.protocol.commands import check_peer
 from tracker_raft.settings import NO_AGENT
-from tracker_raft.support.system.locks import holding, is_held_here
+from tracker_raft.support.system.locks import holding, is_held_here, try_lock
 from tracker_raft.support.system.own_files import (
     FILE_MODE,
     make_directories,
@@ -56,19 +55,17 @@ def owned(store: Path) -> Iterator[str]:
     except OSError as error:
         raise LocalError(f"cannot write {place}: {error.strerror}; nothing was started") from error
     try:
-        try:
-            fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
+        if not try_lock(fd):
             if is_held_here(fd):
                 raise LocalError(
                     f"another agent has the store {store}, in this process; nothing was started. "
                     f"Close that agent, or use another directory"
-                ) from None
+                )
             raise LocalError(
                 f"another agent has the store {store}; nothing was started. Name another "
                 f"directory with --store, or stop that agent: p2p-cluster agent --stop --store "
                 f"{shlex.quote(str(store))}"
-            ) from None
+            )
         with explained(f"keep the peer id in {place}"):
             peer = _peer_id(place)
         with holding(fd):
@@ -208,7 +205,7 @@ def _keep_from_cleaning(directory: Path, ends: ExitStack) -> None:
     fd = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     ends.callback(os.close, fd)
     with suppress(OSError):  # the watchdog notices a lost socket
-        fcntl.flock(fd, fcntl.LOCK_SH | fcntl.LOCK_NB)
+        try_lock(fd, shared=True)
 
 
 def _require_free(place: Path) -> None:

@@ -36,7 +36,7 @@ from tracker_raft.fleet.switch_settings import NO_SERVER_STATUS, command_and_lim
 from tracker_raft.protocol.fields import brief
 from tracker_raft.settings import Settings
 from tracker_raft.support.output.escape import shown
-from tracker_raft.support.system.locks import lock_within
+from tracker_raft.support.system.locks import try_lock
 from tracker_raft.support.system.own_files import make_directories, open_own, other_writer
 from tracker_raft.support.system.readiness import SOCKET_ENV
 
@@ -175,9 +175,9 @@ class ShellCommands:
         name = hashlib.sha256(os.fsencode(command)).hexdigest()
         lock = open_own(self._locks / name, os.O_RDWR | os.O_CREAT)
         try:
-            if not lock_within(lock, 0):
+            if not try_lock(lock):
                 log(["waiting for another run of this command"])
-                while not cancel.wait(LOOK_S) and not lock_within(lock, 0):
+                while not cancel.wait(LOOK_S) and not try_lock(lock):
                     pass
             if cancel.is_set():
                 raise Closing("the switch command was stopped before it began")

@@ -18,7 +18,6 @@ of a worker that dies, so a kill leaves nothing behind for long.
 
 from __future__ import annotations
 
-import fcntl
 import os
 import re
 import threading
@@ -51,7 +50,7 @@ from peer.transfer.download.request import FetchRequest
 from tracker_raft.errors import LocalError, NotFound, Unavailable
 from tracker_raft.protocol.commands import FileRecord
 from tracker_raft.support.system import forks
-from tracker_raft.support.system.locks import lock_within
+from tracker_raft.support.system.locks import lock, try_lock
 from tracker_raft.support.system.own_files import make_directories, open_own, write_whole
 from tracker_raft.support.system.user_dirs import user_state
 
@@ -169,7 +168,7 @@ class Shelf:
         with ExitStack() as locks, self._mount.needed(), explained(what):
             with self._alone():
                 slot.mkdir(exist_ok=True)
-                fcntl.flock(locks.enter_context(_opened(slot / ".lock")), fcntl.LOCK_SH)
+                lock(locks.enter_context(_opened(slot / ".lock")), shared=True)
             if not request.offline:  # else the partial of a newer version may still be needed
                 self._prune()
             manifest = None if request.seed else _manifest_in(slot, content)
@@ -207,14 +206,14 @@ class Shelf:
             if kept is not None and kept.record.content != fetched.content:
                 with suppress(OSError), self._alone():
                     handle = held.enter_context(_opened(mark))
-                    if lock_within(handle, 0):  # else another worker counts this attempt
+                    if try_lock(handle):  # else another worker counts this attempt
                         if (deaths := os.fstat(handle).st_size) >= DEATHS_MAX:
                             raise LocalError(
                                 f"this program has ended {deaths} times while it loaded that "
                                 f"version. To try it again, remove {mark} and restart"
                             )
                         os.ftruncate(handle, deaths + 1)
-                    fcntl.flock(handle, fcntl.LOCK_SH)
+                    lock(handle, shared=True)
                     self._attempt = mark
                     held.callback(self.forget_attempt)
             yield
@@ -253,15 +252,15 @@ class Shelf:
             needed = {one.record.content.hex()[:32] for one in kept if one is not None}
             for slot in [*self._directory.iterdir()]:
                 if _SLOT.fullmatch(slot.name) and slot.name not in needed:
-                    with _opened(slot / ".lock") as lock:
-                        if lock_within(lock, 0):
+                    with _opened(slot / ".lock") as handle:
+                        if try_lock(handle):
                             remove(slot)
 
     @contextmanager
     def _alone(self) -> Iterator[None]:
         make_directories(self._directory)
-        with self._turn, _opened(self._directory / "lock") as lock:
-            fcntl.flock(lock, fcntl.LOCK_EX)
+        with self._turn, _opened(self._directory / "lock") as handle:
+            lock(handle)
             yield
 
     def close(self) -> None:

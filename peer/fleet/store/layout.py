@@ -41,7 +41,6 @@ Rules
 from __future__ import annotations
 
 import contextlib
-import fcntl
 import os
 import re
 from collections import defaultdict
@@ -53,7 +52,7 @@ from peer.fleet.store.disk import DISK, Disk
 from peer.fleet.store.file_times import mark
 from tracker_raft.errors import LocalError
 from tracker_raft.support.structs import dataclass
-from tracker_raft.support.system import forks
+from tracker_raft.support.system import forks, locks
 from tracker_raft.support.system.own_files import require_own_directory
 
 FORMAT = 1
@@ -194,7 +193,7 @@ class ContentDirectory:
     def lock(self, *, exclusive: bool) -> int | None:
         """A descriptor that holds a lock on the manifest until it is closed; None if there is no
         manifest, or for an exclusive lock if anybody else has one."""
-        while True:
+        while True:  # the manifest may be replaced before its lock is taken
             try:
                 fd = forks.uninherited(
                     lambda: self.disk.open(self.manifest, os.O_RDONLY | os.O_NOFOLLOW)
@@ -202,27 +201,28 @@ class ContentDirectory:
             except FileNotFoundError:
                 return None
             try:
-                fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB if exclusive else fcntl.LOCK_SH)
-                if os.path.samestat(os.fstat(fd), self.disk.stat(self.manifest)):
+                if not exclusive:
+                    locks.lock(fd, shared=True)
+                is_locked = not exclusive or locks.try_lock(fd)
+                if is_locked and os.path.samestat(os.fstat(fd), self.disk.stat(self.manifest)):
                     return fd
-            except (FileNotFoundError, BlockingIOError):
+            except FileNotFoundError:
                 os.close(fd)
                 return None
             except BaseException:
                 os.close(fd)
                 raise
-            os.close(fd)  # it was replaced a moment ago
+            os.close(fd)
+            if not is_locked:
+                return None
 
     @contextlib.contextmanager
     def alone(self) -> Iterator[None]:
         """Hold an exclusive lock on this directory during the block. Other threads and processes
         that call this wait."""
         fd = forks.uninherited(lambda: self.disk.open(self.path, os.O_RDONLY | os.O_DIRECTORY))
-        try:
-            fcntl.flock(fd, fcntl.LOCK_EX)
+        with locks.locked(fd):
             yield
-        finally:
-            os.close(fd)
 
     def is_used(self) -> bool:
         """Return whether any process reads or fetches this content."""
@@ -298,20 +298,15 @@ class StoreLayout:
         """Hold the store's lock, so that no other thread or process changes the store during the
         block."""
         fd = forks.uninherited(lambda: self.disk.open_lock(self._lock))
-        try:
-            fcntl.flock(fd, fcntl.LOCK_EX)
+        with locks.locked(fd):
             yield
-        finally:
-            os.close(fd)
 
     def wait_for_changes(self) -> None:
         """Return when the change that is under way has ended. Writes nothing."""
         with contextlib.suppress(FileNotFoundError):  # nobody has changed it yet
             fd = forks.uninherited(lambda: self.disk.open(self._lock, os.O_RDONLY))
-            try:
-                fcntl.flock(fd, fcntl.LOCK_SH)
-            finally:
-                os.close(fd)
+            with locks.locked(fd, shared=True):
+                pass
 
     def stamps(self) -> list[tuple[int, int] | None]:
         """Return inodes and times that reveal changes to the store. They differ after each

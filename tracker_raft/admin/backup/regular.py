@@ -6,7 +6,6 @@ only then old ones are removed (:mod:`tracker_raft.admin.backup.rotation` decide
 
 from __future__ import annotations
 
-import fcntl
 import logging
 import os
 import time
@@ -28,7 +27,7 @@ from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.errors import Damaged, LocalError, P2PError, Unsupported
 from tracker_raft.protocol.backup_format import HEAD_BYTES_MAX, BackupHead
 from tracker_raft.support.system.durable import sync_directory
-from tracker_raft.support.system.locks import holder, holding
+from tracker_raft.support.system.locks import holder, holding, try_lock
 from tracker_raft.support.system.own_files import make_directories, open_own
 
 log = logging.getLogger(__name__)
@@ -71,12 +70,10 @@ class BackupDirectory:
         process takes backups into it."""
         make_directories(self.path)
         with os.fdopen(open_own(self.path / LOCK_NAME, os.O_RDWR | os.O_CREAT), "rb") as lock:
-            try:
-                fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            except BlockingIOError:
+            if not try_lock(lock.fileno()):
                 raise LocalError(
                     f"{holder(lock.fileno())} takes backups into {self.path}; nothing was done"
-                ) from None
+                )
             for part in self.path.glob(f"{NAMES}.part"):  # of a process that was killed
                 part.unlink()
             with holding(lock.fileno()):

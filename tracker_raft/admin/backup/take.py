@@ -14,7 +14,6 @@ The cluster then records when the backup was made. So its ``status`` shows if th
 from __future__ import annotations
 
 import contextlib
-import fcntl
 import hashlib
 import logging
 import os
@@ -41,6 +40,7 @@ from tracker_raft.errors import (
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.backup_format import HASH_BYTES, MAGIC, BackupHead
 from tracker_raft.support.structs import dataclass
+from tracker_raft.support.system import locks
 from tracker_raft.support.system.durable import sync_directory
 from tracker_raft.support.system.rights import give_rights, rights_at
 
@@ -186,11 +186,7 @@ def _remove_leftover(part: Path) -> None:
 def _lock(part: Path, handle: int) -> None:
     """Lock the unfinished backup ``part``, or raise :class:`LocalError` if it is in use. Only the
     holder of this lock may rename or remove it."""
-    try:
-        fcntl.flock(handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
-    except BlockingIOError:
-        raise _in_use(part) from None
-    if not _is_at(part, handle):
+    if not locks.try_lock(handle) or not _is_at(part, handle):
         raise _in_use(part)
 
 

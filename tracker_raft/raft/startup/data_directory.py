@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import fcntl
 import logging
 import os
 from collections.abc import Iterator
@@ -57,27 +56,29 @@ def owned(directory: Path) -> Iterator[None]:
         except OSError as error:
             why = error.strerror or error
             raise LocalError(f"data directory {directory}: {why}; nothing was started") from error
-        try:
-            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            try:
-                fcntl.flock(whole, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            except BlockingIOError:
-                raise
-            except OSError as error:
-                log.info("only a file in data directory %s can be locked: %s", directory, error)
-        except BlockingIOError:
+        if not locks.try_lock(lock) or _is_locked_elsewhere(directory, whole):
             if locks.is_held_here(whole):
                 raise LocalError(
                     f"data directory {directory} is in use by this process; nothing was started. "
                     f"Call close() of the TrackerNode that runs there, or use another directory. "
                     f"If no variable has that TrackerNode any more, restart the program"
-                ) from None
+                )
             raise LocalError(
                 f"data directory {directory} is in use by another process; nothing was started. A "
                 f"tracker probably runs there already, and each tracker needs its own directory"
-            ) from None
+            )
         with locks.holding(whole):
             yield
+
+
+def _is_locked_elsewhere(directory: Path, handle: int) -> bool:
+    """Lock the open ``directory`` itself if its file system allows that, and return whether
+    somebody else holds that lock."""
+    try:
+        return not locks.try_lock(handle)
+    except OSError as error:
+        log.info("only a file in data directory %s can be locked: %s", directory, error)
+        return False
 
 
 def why_removed(directory: Path) -> str | None:

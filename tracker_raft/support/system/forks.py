@@ -22,6 +22,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import TypeVar
 
+from tracker_raft.support.system import locks
 from tracker_raft.support.system import real_time as time
 
 _Made = TypeVar("_Made", int, socket.socket)
@@ -100,7 +101,7 @@ def close(fd: int) -> None:
     """Unlock and close a descriptor that was kept out of forked children. Use this for a file that
     the program itself may open next."""
     with suppress(OSError):
-        fcntl.flock(fd, fcntl.LOCK_UN)  # a child that was just forked may still have it
+        locks.unlock(fd)  # a child that was just forked may still have it
     _registered.pop(fd, None)
     os.close(fd)
 

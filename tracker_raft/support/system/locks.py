@@ -1,4 +1,8 @@
-"""Locks between processes, and which of them this process holds."""
+"""Locks between processes, and which of them this process holds.
+
+Each lock is an ``flock``, and is exclusive unless it is ``shared``. The functions that take one
+raise ``OSError`` on a file system without locks.
+"""
 
 from __future__ import annotations
 
@@ -15,18 +19,43 @@ _held: list[tuple[int, int, int]] = []
 the rows, but none has its process id."""
 
 
+def lock(handle: int, *, shared: bool = False) -> None:
+    """Lock an open file, and wait for that as long as it takes."""
+    fcntl.flock(handle, fcntl.LOCK_SH if shared else fcntl.LOCK_EX)
+
+
+def try_lock(handle: int, *, shared: bool = False) -> bool:
+    """Lock an open file, or return False at once if somebody else's lock prevents that."""
+    try:
+        fcntl.flock(handle, (fcntl.LOCK_SH if shared else fcntl.LOCK_EX) | fcntl.LOCK_NB)
+    except BlockingIOError:
+        return False
+    return True
+
+
 def lock_within(handle: int, wait_s: float) -> bool:
-    """Take the exclusive ``flock`` of an open file; False if another process still holds it after
-    ``wait_s``. Raises ``OSError`` on a file system without locks."""
+    """Lock an open file, or return False if somebody else still holds it after ``wait_s``."""
     until_s = time.monotonic() + wait_s
-    while True:
-        try:
-            fcntl.flock(handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            return True
-        except BlockingIOError:
-            if time.monotonic() >= until_s:
-                return False
+    while not try_lock(handle):
+        if time.monotonic() >= until_s:
+            return False
         time.sleep(_PAUSE_S)
+    return True
+
+
+def unlock(handle: int) -> None:
+    """Release a lock now. Closing the file would not do that while a forked child has it open."""
+    fcntl.flock(handle, fcntl.LOCK_UN)
+
+
+@contextmanager
+def locked(handle: int, *, shared: bool = False) -> Iterator[None]:
+    """Wait for the lock of an open file, hold it during the block, and then close the file."""
+    try:
+        lock(handle, shared=shared)
+        yield
+    finally:
+        os.close(handle)
 
 
 @contextmanager

@@ -8,7 +8,6 @@ and they are not links. File modes are explicit and do not depend on the umask.
 from __future__ import annotations
 
 import errno
-import fcntl
 import grp
 import os
 import pwd
@@ -18,6 +17,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from tracker_raft.errors import LocalError
+from tracker_raft.support.system import locks
 
 FILE_MODE = 0o600
 DIRECTORY_MODE = 0o700
@@ -177,12 +177,9 @@ def is_locked(path: Path) -> bool:
     except (FileNotFoundError, NotADirectoryError):
         return False
     try:
-        fcntl.flock(handle, fcntl.LOCK_SH | fcntl.LOCK_NB)
-    except BlockingIOError:
-        return True
+        return not locks.try_lock(handle, shared=True)
     finally:
         os.close(handle)
-    return False
 
 
 def write_whole(path: Path, content: bytes) -> None:

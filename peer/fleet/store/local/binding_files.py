@@ -11,7 +11,6 @@ Rules
 
 from __future__ import annotations
 
-import fcntl
 import hashlib
 import logging
 import os
@@ -24,7 +23,7 @@ from typing import Final, NamedTuple
 
 from peer.fleet.store.disk import Disk
 from tracker_raft.errors import LocalError
-from tracker_raft.support.system import forks
+from tracker_raft.support.system import forks, locks
 from tracker_raft.support.system.own_files import require_own_directory
 from tracker_raft.support.system.user_dirs import user_runtime, user_state
 
@@ -83,11 +82,8 @@ class BindingFiles:
         fd = forks.uninherited(
             lambda: self._disk.open(self._directory, os.O_RDONLY | os.O_DIRECTORY)
         )
-        try:
-            fcntl.flock(fd, fcntl.LOCK_EX)
+        with locks.locked(fd):
             yield
-        finally:
-            os.close(fd)
 
     def write(self, key: str, data: bytes) -> None:
         """Write a binding file into the store, and remove its spare copies. Empty ``data`` removes
