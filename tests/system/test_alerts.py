@@ -12,7 +12,8 @@ import pytest
 import yaml
 
 from peer.transfer.monitoring import METRICS as PEER_METRICS
-from tracker_raft.admin.monitoring.metrics import METRICS
+from tracker_raft.admin.monitoring.metrics import table
+from tracker_raft.fleet.monitoring.metrics import fleet_metrics
 
 ROOT = Path(__file__).parents[2]
 PROMETHEUS = ROOT / "deploy" / "prometheus"
@@ -25,7 +26,7 @@ RULES = {rule["alert"]: rule for group in GROUPS for rule in group["rules"] if "
 
 def test_only_metrics_that_exist_are_used() -> None:
     """Broken: a metric was renamed, and its alert never fires again."""
-    known = {metric.name for metric in (*METRICS, *PEER_METRICS)}
+    known = {metric.name for metric in (*table(fleet_metrics(None, 0)), *PEER_METRICS)}
     for text in (ALERTS, *(path.read_text() for path in ALERT_TESTS), DASHBOARD):
         found = re.findall(r"p2p_(?:tracker|peer)_\w+", text)
         used = {re.sub("_bucket$", "", name) for name in found}

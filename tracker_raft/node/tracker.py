@@ -22,6 +22,7 @@ from tracker_raft.admin.monitoring.monitor import Monitor
 from tracker_raft.admin.monitoring.source import DiskFacts, TrackerParts
 from tracker_raft.config import NodeConfig
 from tracker_raft.errors import LocalError, Removed
+from tracker_raft.fleet.monitoring.monitor import FleetMonitor
 from tracker_raft.identity.credentials import DIRECTORY, Credentials
 from tracker_raft.identity.principal import AccessRole
 from tracker_raft.identity.protection import Protection
@@ -197,7 +198,8 @@ class Tracker:
             source = TrackerParts(
                 config, replica, links, server, own, lambda: self._disk, writer.syncs
             )
-            monitoring = self._monitoring = parts.enter_context(closing(Monitor(source)))
+            fleet = partial(FleetMonitor, source, mirrors=server.requests.mirror_use)
+            monitoring = self._monitoring = parts.enter_context(closing(Monitor(source, fleet)))
             recovered.journal.sync()  # durable before others learn the identity of this directory
             control.http = await monitoring.listen()
             await server.start()

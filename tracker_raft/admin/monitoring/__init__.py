@@ -5,9 +5,10 @@ In the order to read it:
 * :mod:`monitor`: watches one tracker from the inside; :mod:`source`: the parts that it shows
 * :mod:`site`: which path shows what, and to whom; :mod:`page_links`: secret links to the live page;
   :mod:`https`: the certificate of the port
-* :mod:`metrics`: the table behind ``/metrics``
 * :mod:`health`: ``/livez`` and ``/readyz``. Pure
+* :mod:`metrics`: the table behind ``/metrics``
 * :mod:`stats`: ``/stats``, one document with all that the live page needs
+* :mod:`fleet_view`: the interface through which the fleet adds its hosts and rollouts to both
 * :mod:`members`: what trackers report to each other once a second. Pure
 * :mod:`swarms`: which swarms are busy, and who lacks which version; :mod:`unseeded`:
   names that no peer has whole

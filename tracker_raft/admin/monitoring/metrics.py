@@ -5,14 +5,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime
 from typing import Any, Final
 
 from tracker_raft.admin.monitoring.members import MemberReport, MemberReports
 from tracker_raft.admin.monitoring.source import TrackerParts
 from tracker_raft.admin.monitoring.unseeded import UnseededNames
-from tracker_raft.fleet.monitoring.hosts import HostCounts
 from tracker_raft.raft.election.leader_changes import Reason
 from tracker_raft.raft.status import ReplicaStatus
 from tracker_raft.support.histogram import Histogram
@@ -38,7 +37,6 @@ class TrackerReadings:
     identity: Mapping[str, Any]
     unseeded: UnseededNames
     loop_delays: Histogram
-    hosts: HostCounts | None
 
 
 def read(
@@ -46,7 +44,6 @@ def read(
     reports: MemberReports,
     unseeded: UnseededNames,
     loop_delays: Histogram,
-    hosts: HostCounts | None,
 ) -> TrackerReadings:
     """Read the tracker's state for all metrics. The work does not grow with the number of names and
     clients."""
@@ -65,7 +62,6 @@ def read(
         source.identity.status(),
         unseeded,
         loop_delays,
-        hosts,
     )
 
 
@@ -79,12 +75,6 @@ def _limits(field: str) -> Callable[[TrackerReadings], Reading]:
 
 def _count(name: str) -> Callable[[TrackerReadings], Reading]:
     return lambda now: now.counts[name]
-
-
-def _hosts(read: Callable[[HostCounts], Reading]) -> Callable[[TrackerReadings], Reading]:
-    """Return a metric's reader that applies ``read`` to the counts of hosts. It gives None until
-    the first scan of all hosts has ended."""
-    return lambda now: None if now.hosts is None else read(now.hosts)
 
 
 def _links(now: TrackerReadings) -> Reading:
@@ -114,7 +104,12 @@ def _ends(text: str | None) -> Reading:
     return None if text is None else datetime.fromisoformat(text).timestamp()
 
 
-METRICS: Final[tuple[Metric[TrackerReadings], ...]] = (
+def table(of_fleet: Sequence[Metric[object]]) -> tuple[Metric[TrackerReadings], ...]:
+    """Return all metrics of a tracker in their order, with those of the fleet among them."""
+    return (*OF_TRACKER, *of_fleet, *OF_IDENTITY)
+
+
+OF_TRACKER: Final[tuple[Metric[TrackerReadings], ...]] = (
     Metric("p2p_tracker_build_info", "1, with the release", lambda now: {SOFTWARE: 1}, "version"),
     Metric("p2p_tracker_cluster_version", "the cluster version", _cluster_version),
     # -- consensus
@@ -254,52 +249,8 @@ METRICS: Final[tuple[Metric[TrackerReadings], ...]] = (
     Metric("p2p_tracker_peers", "peers with a lease", _count("leases")),
     Metric("p2p_tracker_memberships", "memberships of peers in swarms", _count("memberships")),
     Metric("p2p_tracker_sessions", "open request sessions", _count("sessions")),
-    # -- hosts
-    Metric(
-        "p2p_tracker_agents",
-        "`live`, `gone` within the last hour, or `left` (drained or revoked)",
-        _hosts(lambda found: {"live": found.live, "gone": found.gone, "left": found.left}),
-        "state",
-    ),
-    Metric(
-        "p2p_tracker_agents_failing",
-        "live agents that failed to fetch or switch",
-        _hosts(lambda found: found.failing),
-    ),
-    Metric(
-        "p2p_tracker_agents_down",
-        "out of service after a failed switch, unless skipped",
-        _hosts(lambda found: found.down),
-    ),
-    Metric(
-        "p2p_tracker_placements",
-        "placed references: `complete` (all hosts have the current version), `incomplete`",
-        _hosts(lambda found: {"complete": found.complete, "incomplete": found.incomplete}),
-        "state",
-    ),
-    Metric(
-        "p2p_tracker_placement_incomplete_seconds",
-        "longest time incomplete, at most the uptime; else 0",
-        _hosts(lambda found: found.incomplete_ms / 1000),
-    ),
-    Metric(
-        "p2p_tracker_rollouts",
-        "`running`, `halted`, `blocked`, or `failed` on some hosts",
-        _hosts(lambda found: found.rollouts),
-        "state",
-    ),
-    Metric(
-        "p2p_tracker_switches",
-        "switches on hosts: `queued`, `switching`, `failed`, `retrying`",
-        _hosts(lambda found: found.switches),
-        "state",
-    ),
-    Metric(
-        "p2p_tracker_versions_missing_copies",
-        "pushed versions with too few copies",
-        lambda now: now.source.replica.machine.placements.copies.missing,
-    ),
-    # -- identity
+)
+OF_IDENTITY: Final[tuple[Metric[TrackerReadings], ...]] = (
     Metric(
         "p2p_tracker_certificate_expiry_timestamp_seconds",
         "its certificate, if any; renewed automatically",

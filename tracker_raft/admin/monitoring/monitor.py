@@ -11,19 +11,18 @@ import importlib
 import logging
 import socket
 import ssl
+from collections.abc import Callable
 from typing import TYPE_CHECKING
 
+from tracker_raft.admin.monitoring.fleet_view import FleetView
 from tracker_raft.admin.monitoring.https import load_given
 from tracker_raft.admin.monitoring.members import MemberReports
 from tracker_raft.admin.monitoring.source import TrackerParts
 from tracker_raft.admin.monitoring.stats import Measured, Stats
 from tracker_raft.config import Address, HttpConfig
 from tracker_raft.errors import LocalError
-from tracker_raft.fleet.monitoring.hosts import PlacedHosts
-from tracker_raft.fleet.monitoring.stats import FleetStats
 from tracker_raft.protocol.access import Actor
 from tracker_raft.protocol.wire import Message
-from tracker_raft.support.histogram import Histogram
 from tracker_raft.support.http.documents import Document
 from tracker_raft.support.net import sockets
 from tracker_raft.support.net.own_addresses import loopback
@@ -77,16 +76,13 @@ def address_of(listening: list[socket.socket], everywhere: str) -> str:
 class Monitor:
     """Watches one tracker, exchanges reports with the others, and serves its HTTP port."""
 
-    def __init__(self, source: TrackerParts) -> None:
+    def __init__(self, source: TrackerParts, make_fleet: Callable[[Measured], FleetView]) -> None:
+        """``make_fleet`` builds the view of hosts and rollouts, which shares the measurements."""
         self.source = source
         self.reports = MemberReports(source.report, time.monotonic)
-        self.loop_delays = Histogram()
-        hosts = PlacedHosts(
-            lambda: source.replica.machine, lambda: source.replica.time_ms(), source.is_electing
-        )
-        self.measured = Measured(self.reports, self.loop_delays, hosts)
-        self.stats = Document(Stats(source, self.measured).make)
-        self._fleet = FleetStats(source, self.measured)
+        self.measured = Measured(self.reports)
+        self._fleet = make_fleet(self.measured)
+        self.stats = Document(Stats(source, self.measured, self._fleet).make)
         source.links.pings = self._report_to
         source.links.on_ping = self._received
         self._listening: list[socket.socket] = []
@@ -106,7 +102,7 @@ class Monitor:
         """The document of ``stats``, as far as ``actor`` may see it."""
         if actor is None or actor.is_operator:
             return await self.stats.get()
-        return await self._fleet.get(actor)
+        return await self._fleet.stats_for(actor)
 
     def is_in_step(self) -> bool:
         """Whether this tracker has caught up, and is linked with all that the leader reaches."""
@@ -157,16 +153,16 @@ class Monitor:
         while True:
             view = self.source.view()
             happened |= self.source.events.look(view, round(time.time() * 1000))
-            self.measured.note_events(self.source)
+            self._fleet.note_events()
             self.reports.keep(set(view.members))
             is_watched = self.measured.is_watched()
             if not self.source.is_electing():
                 if is_watched:
                     self.measured.unseeded.look(self.source.replica.machine.overview())
-                    self.measured.hosts.look()
+                    self._fleet.look()
                 if self._site is not None:
                     await self._site.step(happened=happened)
                     happened = False
             due_s = loop.time() + (LOOK_S if is_watched else REST_S)
             await asyncio.sleep(due_s - loop.time())
-            self.loop_delays.observe(max(loop.time() - due_s, 0.0))
+            self.measured.loop_delays.observe(max(loop.time() - due_s, 0.0))

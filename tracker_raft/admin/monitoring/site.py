@@ -11,7 +11,7 @@ path                   shows                                                to
 ``/link``              a new secret link to these, for a browser            certificates
 =====================  ===================================================  ================
 
-Readers and publishers get only the rollouts and hosts that they may see (:mod:`fleet_stats`).
+Readers and publishers get only the rollouts and hosts that they may see (:mod:`fleet_view`).
 Without a certificate, a connection from this machine counts as an operator's if it belongs to the
 user who runs the tracker, or to root. In a cluster without identity, everybody counts as one.
 """
@@ -29,13 +29,13 @@ from typing import Final
 from weakref import WeakKeyDictionary, WeakValueDictionary
 
 from tracker_raft.admin.monitoring import health, metrics, page_links
+from tracker_raft.admin.monitoring.fleet_view import FleetView
 from tracker_raft.admin.monitoring.https import Https
 from tracker_raft.admin.monitoring.page_links import Caller, PageLinks
 from tracker_raft.admin.monitoring.source import TrackerParts
 from tracker_raft.admin.monitoring.stats import Measured
 from tracker_raft.config import is_loopback
 from tracker_raft.errors import Forbidden, P2PError
-from tracker_raft.fleet.monitoring.stats import FleetStats
 from tracker_raft.identity.principal import AccessRole, Principal
 from tracker_raft.protocol.access import Actor
 from tracker_raft.protocol.commands import Level
@@ -89,7 +89,7 @@ class Site:
     """Routes the HTTP requests of one tracker, and checks who may see each path."""
 
     def __init__(
-        self, source: TrackerParts, measured: Measured, stats: Document[bytes], fleet: FleetStats
+        self, source: TrackerParts, measured: Measured, stats: Document[bytes], fleet: FleetView
     ) -> None:
         self._source = source
         self._loop = asyncio.get_running_loop()
@@ -143,7 +143,7 @@ class Site:
             self._push(self._stream, document, Audience.OPERATOR)
         for actor, stream in [*self._user_streams.items()]:
             if stream.listeners:
-                self._push(stream, await self._fleet.get(actor), Audience.USER)
+                self._push(stream, await self._fleet.stats_for(actor), Audience.USER)
 
     def _push(self, stream: EventStream, document: bytes, least: Audience) -> None:
         """Send ``document`` to the listeners of ``stream``. First disconnect those whose rights
@@ -186,7 +186,7 @@ class Site:
         headers = allowed if request.origin in others else ()
         user = self._user(connection) if audience is Audience.USER else None
         if request.path in ("/stats", "/events"):
-            document = await (self._stats.get() if user is None else self._fleet.get(user))
+            document = await (self._stats.get() if user is None else self._fleet.stats_for(user))
             if request.path == "/stats":
                 return Response(200, document, JSON, headers)
             if refusal := self._lacks_room(user):
@@ -286,15 +286,11 @@ class Site:
     async def _make_metrics(self) -> bytes:
         measured = self._measured
         measured.read_s = time.monotonic()
-        await measured.hosts.update()
+        of_fleet = await self._fleet.metrics()
         state = metrics.read(
-            self._source,
-            measured.reports,
-            measured.unseeded,
-            measured.loop_delays,
-            measured.hosts.counts,
+            self._source, measured.reports, measured.unseeded, measured.loop_delays
         )
-        return exposition.render(metrics.METRICS, state)
+        return exposition.render(metrics.table(of_fleet), state)
 
     # -- health ------------------------------------------------------------------------------------
 

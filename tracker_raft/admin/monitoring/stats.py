@@ -14,18 +14,14 @@ from typing import Any, Final
 
 from tracker_raft.admin.monitoring import warnings
 from tracker_raft.admin.monitoring.actions import described
+from tracker_raft.admin.monitoring.fleet_view import FleetReport, FleetView
 from tracker_raft.admin.monitoring.members import MemberReport, MemberReports
 from tracker_raft.admin.monitoring.source import TrackerParts
 from tracker_raft.admin.monitoring.swarms import SLICE_S, BusySwarms
 from tracker_raft.admin.monitoring.unseeded import UnseededNames
 from tracker_raft.admin.monitoring.verdict import judge
-from tracker_raft.fleet.monitoring import summary as fleet
-from tracker_raft.fleet.monitoring.hosts import PlacedHosts
-from tracker_raft.fleet.monitoring.rollout_events import RolloutEvents
 from tracker_raft.machine import TrackerMachine
-from tracker_raft.machine.access.namespaces import View
 from tracker_raft.machine.names.history import unpack
-from tracker_raft.protocol import commands
 from tracker_raft.raft.status import ReplicaStatus
 from tracker_raft.support.histogram import Histogram
 from tracker_raft.support.output.elections import because
@@ -34,7 +30,6 @@ from tracker_raft.support.system.tasks import Slices
 from tracker_raft.versions import SOFTWARE
 
 CHANGES_SHOWN: Final = 20
-MISSING_SHOWN: Final = 5
 FORMAT: Final = 1
 """The format version of ``/stats``. It grows when a field changes its meaning or is removed; new
 fields do not change it."""
@@ -47,35 +42,26 @@ for names without a seeder."""
 
 @dataclass(slots=True)
 class Measured:
-    """The data that a tracker's monitoring collects itself: the others' reports, delays, scans and
-    events."""
+    """The data that a tracker's monitoring collects itself: the others' reports, delays and
+    scans."""
 
     reports: MemberReports
-    loop_delays: Histogram
+    loop_delays: Histogram = field(default_factory=Histogram)
     """How late the event loop was, in seconds."""
-    hosts: PlacedHosts
     unseeded: UnseededNames = field(default_factory=UnseededNames)
-    rollouts: RolloutEvents = field(default_factory=RolloutEvents)
     read_s: float = -math.inf
     """The monotonic time at which ``/stats`` or ``/metrics`` was last made for a reader."""
 
     def is_watched(self) -> bool:
         return time.monotonic() < self.read_s + WATCHED_S
 
-    def note_events(self, source: TrackerParts) -> None:
-        self.rollouts.look(source.replica.machine.placements.rollouts.current.events)
-
-    def events(self, source: TrackerParts, sees: View | None = None) -> list[dict[str, Any]]:
-        """The latest switches and halts."""
-        self.note_events(source)
-        return self.rollouts.rows(source.replica.time_ms(), sees)
-
 
 class Stats:
     """Makes the JSON document of ``/stats`` for operators."""
 
-    def __init__(self, source: TrackerParts, measured: Measured) -> None:
+    def __init__(self, source: TrackerParts, measured: Measured, fleet: FleetView) -> None:
         self._source = source
+        self._fleet = fleet
         self._measured = measured
         self._reports = measured.reports
         self._unseeded = measured.unseeded
@@ -83,18 +69,16 @@ class Stats:
 
     async def make(self) -> bytes:
         self._measured.read_s = time.monotonic()
-        hosts = self._measured.hosts
-        await hosts.update()
         # One pass for the whole document: the next one may end while the tables are packed.
-        placements, agents = hosts.placements, hosts.agents
-        counts = None if hosts.counts is None else asdict(hosts.counts)
+        scan = await self._fleet.scan()
         tables = [
-            await self._packed("placements", placements),
-            await self._packed("agents", agents),
+            await self._packed("placements", scan.placements),
+            await self._packed("agents", scan.agents),
             await self._packed("swarms", await self._swarms.rows()),
         ]
-        head = {**self.head(), "hosts": counts}
-        stats = _json({**_judged(head, placements, agents), **head})
+        fleet = self._fleet.report(scan)
+        head = {**self._head(fleet), "hosts": scan.hosts}
+        stats = _json({**_judged(head, fleet), **head})
         return f"{stats[:-1]},{','.join(tables)}}}".encode()
 
     async def _packed(self, name: str, rows: Sequence[dict[str, Any]]) -> str:
@@ -105,12 +89,14 @@ class Stats:
             await slices.pause()
         return f'"{name}":[{",".join(packed)}]'
 
-    def head(self) -> dict[str, Any]:
+    def _head(self, fleet: FleetReport) -> dict[str, Any]:
         """Return the fields of ``/stats`` except those on swarms and hosts. The work is
         constant."""
         source, replica = self._source, self._source.replica
         status, machine = replica.status(), replica.machine
         elections = status.elections
+        actions = described(machine.newest_actions(CHANGES_SHOWN, replica.time_ms()))
+        self._fleet.merge_pushes(actions)
         return {
             **origin(source),
             "software": SOFTWARE,
@@ -130,12 +116,12 @@ class Stats:
             "budgets": [budget._asdict() for budget in source.server.budgets()],
             "counts": {**machine.counts(), "clients": len(source.server.connections)},
             "unseeded": {"count": self._unseeded.count, "names": self._unseeded.names},
-            "mirrors": source.server.requests.mirror_use.shown(),
-            "copies": _copies(machine),
+            "mirrors": fleet.mirrors,
+            "copies": fleet.copies,
             "events": [asdict(event) for event in source.events.kept],
             "changes": _changes(machine),
-            "actions": described(machine.newest_actions(CHANGES_SHOWN, replica.time_ms())),
-            "rollout_events": self._measured.events(source),
+            "actions": actions,
+            "rollout_events": fleet.rollout_events,
         }
 
     def _members(self, status: ReplicaStatus) -> list[dict[str, Any]]:
@@ -185,20 +171,14 @@ def _election(last: dict[str, Any] | None) -> dict[str, Any] | None:
     return None if last is None else {**last, "because": because(last["reason"])}
 
 
-def _judged(
-    head: dict[str, Any], placements: Sequence[dict[str, Any]], agents: Sequence[dict[str, Any]]
-) -> dict[str, Any]:
+def _judged(head: dict[str, Any], fleet: FleetReport) -> dict[str, Any]:
     """Return the fields ``verdict`` and ``warnings`` of ``/stats``, which tell people what the
     others mean."""
-    lacking, short = warnings.missing_copies(head["copies"], placements)
-    found = [*short, *warnings.find(head)]
+    found = [*fleet.warnings, *warnings.find(head)]
     voters = [member for member in head["members"] if member["role"] != "learner"]
     silent = [member["node"] for member in voters if not member["linked"]]
-    nodes, hosts = (
-        [one["node"] for one in voters],
-        fleet.describe(head["hosts"], placements, agents),
-    )
-    verdict, found = judge(nodes, silent, head["leader"], found, lacking, hosts)
+    nodes = [one["node"] for one in voters]
+    verdict, found = judge(nodes, silent, head["leader"], found, fleet.lacking, fleet.headlines)
     return {"verdict": verdict._asdict(), "warnings": [one._asdict() for one in found]}
 
 
@@ -221,13 +201,6 @@ def _role(node: str, leader: str | None, term: int, report: MemberReport | None)
         return None
     is_over = report.role == "leader" or (leader is not None and report.term <= term)
     return "follower" if is_over else report.role
-
-
-def _copies(machine: TrackerMachine) -> dict[str, Any]:
-    """How many versions were pushed, and the first ones that lack copies."""
-    copies = machine.placements.copies
-    page = copies.missing_page(commands.ReadMissingCopies(limit=MISSING_SHOWN), None)
-    return {"kept": copies.kept, "missing": copies.missing, "versions": page["versions"]}
 
 
 def _changes(machine: TrackerMachine) -> list[dict[str, Any]]:

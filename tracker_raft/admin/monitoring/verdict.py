@@ -8,12 +8,34 @@ warning, and the headline takes the worst severity of all.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Final
+from typing import Final, NamedTuple
 
 from tracker_raft.admin.monitoring.warnings import ClusterWarning
 from tracker_raft.admin.monitoring.words import counted, listed
-from tracker_raft.fleet.monitoring.summary import Fleet, Headline
 from tracker_raft.support.output.severity import Severity
+
+
+class Headline(NamedTuple):
+    """A one-line summary of the cluster's state. ``advice`` says what follows from it, in complete
+    sentences."""
+
+    severity: Severity
+    text: str
+    advice: str = ""
+
+
+class Fleet(NamedTuple):
+    """The headlines and warnings about rollouts and hosts. The defaults describe a cluster without
+    any."""
+
+    rollout: Headline | None = None
+    """The most urgent rollout that is halted, is blocked, has failed or runs."""
+    failures: Sequence[ClusterWarning] = ()
+    """A warning with the host and its message, for each of the first rollouts that have stopped or
+    failed."""
+    hosts: Headline | None = None
+    """The headline about the hosts, apart from rollouts that run or have stopped."""
+
 
 WORST_FIRST: Final = (Severity.PROBLEM, Severity.WARNING, Severity.OK)
 NO_LEADER: Final = Headline(
@@ -21,7 +43,6 @@ NO_LEADER: Final = Headline(
     "The trackers have no leader",
     "Publishing and rollouts wait until a majority of trackers elects one. Transfers continue.",
 )
-NO_HOSTS: Final = Headline(Severity.OK, "No host is online", "To add one, run: p2p-cluster agent")
 
 
 def judge(
@@ -51,23 +72,17 @@ def judge(
         headline = trackers
     else:
         headline = hosts._replace(advice=hosts.advice or f"{trackers.text}. {trackers.advice}")
-    return _ranked(headline, (trackers, hosts), fleet, warnings)
+    return ranked(headline, (trackers, hosts), fleet, warnings)
 
 
-def judge_fleet(fleet: Fleet, *, has_leader: bool) -> tuple[Headline, list[ClusterWarning]]:
-    """Return the headline and the warnings for readers and publishers, who do not see the
-    trackers."""
-    if not has_leader:
-        return NO_LEADER, [*fleet.failures]
-    return _ranked(fleet.rollout or fleet.hosts or NO_HOSTS, (fleet.hosts,), fleet, ())
-
-
-def _ranked(
+def ranked(
     headline: Headline,
     others: Sequence[Headline | None],
     fleet: Fleet,
     warnings: Sequence[ClusterWarning],
 ) -> tuple[Headline, list[ClusterWarning]]:
+    """Return ``headline`` with the worst severity of all, and the warnings. Those of the ``others``
+    that say what is wrong become warnings."""
     outranked = [
         ClusterWarning(one.severity, "", f"{one.text}. {one.advice}")
         for one in others

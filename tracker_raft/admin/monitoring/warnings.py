@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from datetime import datetime
 from typing import Any, Final, NamedTuple
 
@@ -15,7 +15,6 @@ FREE_BYTES_MIN: Final = 2_000_000_000
 snapshots shorten it."""
 SYNC_MS_MAX: Final = 500
 LATE_MS_MAX: Final = 1000
-MISSING_MAX: Final = 5
 CERTIFICATE_DAYS_MIN: Final = 7
 """The remaining days of a tracker's certificate below which it gets a warning. Trackers renew
 theirs long before."""
@@ -47,27 +46,6 @@ def find(stats: Mapping[str, Any]) -> Iterator[ClusterWarning]:
     if failures := sum(stats["failures"].values()):
         text = f"{stats['node']} had {counted(failures, 'internal error')}; see its log"
         yield ClusterWarning(Severity.WARNING, stats["node"], text)
-
-
-def missing_copies(
-    copies: Mapping[str, Any], placements: Sequence[Mapping[str, Any]]
-) -> tuple[int, list[ClusterWarning]]:
-    """How many versions lack copies, and warnings for the first ones. A placement counts if it has
-    a number of copies, and hosts have failed or are too few; otherwise it is on its way."""
-    short = {(one["name"], one["version"]): one for one in copies["versions"]}
-    unlisted = copies["missing"] - len(short)
-    for one in placements:
-        is_stuck = one["failed"] or one["unassigned"]
-        if one["version"] and one["stored"] < one["copies"] and is_stuck:
-            key = one["name"].partition("@")[0], one["version"]
-            short.setdefault(key, {"wanted": one["copies"], "held": one["stored"]})
-    found = [
-        ClusterWarning(
-            Severity.WARNING, "", f"{name}@v{version} has {one['held']} of {one['wanted']} copies"
-        )
-        for (name, version), one in short.items()
-    ]
-    return len(short) + unlisted, found[:MISSING_MAX]
 
 
 def _of(member: Mapping[str, Any]) -> Iterator[ClusterWarning]:

@@ -8,14 +8,16 @@ from __future__ import annotations
 
 import json
 import time
+from collections.abc import Callable
 from dataclasses import asdict
 from functools import partial
 from typing import Any, Final
 
 from tracker_raft.admin.monitoring.source import TrackerParts
 from tracker_raft.admin.monitoring.stats import Measured, origin
-from tracker_raft.admin.monitoring.verdict import judge_fleet
 from tracker_raft.fleet.monitoring import summary as fleet
+from tracker_raft.fleet.monitoring.hosts import PlacedHosts
+from tracker_raft.machine.access.namespaces import View
 from tracker_raft.protocol.access import Actor
 from tracker_raft.support.bounded import put_newest
 from tracker_raft.support.http.documents import Document
@@ -36,9 +38,18 @@ and earlier fails without these fields."""
 class FleetStats:
     """Makes ``/stats`` for each reader's or publisher's key, at most once a second."""
 
-    def __init__(self, source: TrackerParts, measured: Measured) -> None:
+    def __init__(
+        self,
+        source: TrackerParts,
+        measured: Measured,
+        hosts: PlacedHosts,
+        events: Callable[[View | None], list[dict[str, Any]]],
+    ) -> None:
+        """``events`` returns the latest switches and halts that a view may see."""
         self._source = source
         self._measured = measured
+        self._hosts = hosts
+        self._events = events
         self._scanned = Document(self._scan)
         self._documents: dict[str, Document[bytes]] = {}
 
@@ -50,17 +61,17 @@ class FleetStats:
     async def _scan(self) -> bool:
         """Update the scan of the hosts, which the documents of all users share."""
         self._measured.read_s = time.monotonic()
-        await self._measured.hosts.update()
+        await self._hosts.update()
         return True
 
     async def _make(self, actor: Actor) -> bytes:
         await self._scanned.get()
         source, replica = self._source, self._source.replica
         sees = replica.machine.namespaces.view(actor)
-        seen = self._measured.hosts.seen_by(sees)
+        seen = self._hosts.seen_by(sees)
         counts = None if seen.counts is None else asdict(seen.counts)
         described = fleet.describe(counts, seen.placements, seen.agents)
-        verdict, warnings = judge_fleet(described, has_leader=replica.leader is not None)
+        verdict, warnings = fleet.judge_fleet(described, has_leader=replica.leader is not None)
         document = {
             **origin(source),
             "fleet_only": True,
@@ -70,7 +81,7 @@ class FleetStats:
             "hosts": counts,
             "placements": seen.placements,
             "agents": seen.agents,
-            "rollout_events": self._measured.events(source, sees),
+            "rollout_events": self._events(sees),
             **WITHHELD,
         }
         return json.dumps(document, separators=(",", ":")).encode()

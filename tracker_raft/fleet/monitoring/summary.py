@@ -6,8 +6,9 @@ Messages of hosts pass through unchanged. The page and the terminal escape them.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
+from tracker_raft.admin.monitoring.verdict import NO_LEADER, Fleet, Headline, ranked
 from tracker_raft.admin.monitoring.warnings import ClusterWarning
 from tracker_raft.admin.monitoring.words import counted
 from tracker_raft.fleet.client.verdict import Status
@@ -17,29 +18,9 @@ from tracker_raft.support.output.severity import Severity
 from tracker_raft.support.output.units import duration
 
 FAILURES_MAX: Final = 3
+MISSING_MAX: Final = 5
+NO_HOSTS: Final = Headline(Severity.OK, "No host is online", "To add one, run: p2p-cluster agent")
 Row = Mapping[str, Any]
-
-
-class Headline(NamedTuple):
-    """A one-line summary of the cluster's state. ``advice`` says what follows from it, in complete
-    sentences."""
-
-    severity: Severity
-    text: str
-    advice: str = ""
-
-
-class Fleet(NamedTuple):
-    """The headlines and warnings about rollouts and hosts. The defaults describe a cluster without
-    any."""
-
-    rollout: Headline | None = None
-    """The most urgent rollout that is halted, is blocked, has failed or runs."""
-    failures: Sequence[ClusterWarning] = ()
-    """A warning with the host and its message, for each of the first rollouts that have stopped or
-    failed."""
-    hosts: Headline | None = None
-    """The headline about the hosts, apart from rollouts that run or have stopped."""
 
 
 def describe(counts: Row | None, placements: Sequence[Row], agents: Sequence[Row]) -> Fleet:
@@ -50,6 +31,35 @@ def describe(counts: Row | None, placements: Sequence[Row], agents: Sequence[Row
     failures = [*dict.fromkeys(_failures(placements))][:FAILURES_MAX]
     rollout = _rollout(counts, placements) if placements else None
     return Fleet(rollout, failures, _hosts(counts, placements, agents))
+
+
+def judge_fleet(fleet: Fleet, *, has_leader: bool) -> tuple[Headline, list[ClusterWarning]]:
+    """Return the headline and the warnings for readers and publishers, who do not see the
+    trackers."""
+    if not has_leader:
+        return NO_LEADER, [*fleet.failures]
+    return ranked(fleet.rollout or fleet.hosts or NO_HOSTS, (fleet.hosts,), fleet, ())
+
+
+def missing_copies(
+    copies: Mapping[str, Any], placements: Sequence[Mapping[str, Any]]
+) -> tuple[int, list[ClusterWarning]]:
+    """How many versions lack copies, and warnings for the first ones. A placement counts if it has
+    a number of copies, and hosts have failed or are too few; otherwise it is on its way."""
+    short = {(one["name"], one["version"]): one for one in copies["versions"]}
+    unlisted = copies["missing"] - len(short)
+    for one in placements:
+        is_stuck = one["failed"] or one["unassigned"]
+        if one["version"] and one["stored"] < one["copies"] and is_stuck:
+            key = one["name"].partition("@")[0], one["version"]
+            short.setdefault(key, {"wanted": one["copies"], "held": one["stored"]})
+    found = [
+        ClusterWarning(
+            Severity.WARNING, "", f"{name}@v{version} has {one['held']} of {one['wanted']} copies"
+        )
+        for (name, version), one in short.items()
+    ]
+    return len(short) + unlisted, found[:MISSING_MAX]
 
 
 def title(placement: Row) -> str:

@@ -24,10 +24,11 @@ from waiting import succeeding, wait_until
 
 from peer import Peer
 from tracker_raft.admin.backup.take import take_backup
-from tracker_raft.admin.monitoring.metrics import METRICS
+from tracker_raft.admin.monitoring.metrics import table
 from tracker_raft.admin.monitoring.site import FOLLOWERS_MAX
 from tracker_raft.cluster import Cluster
 from tracker_raft.errors import NoLeader, OutcomeUnknown
+from tracker_raft.fleet.monitoring.metrics import fleet_metrics
 from tracker_raft.identity.authority import SERVER_NAME
 from tracker_raft.identity.credentials import DIRECTORY, Trust
 from tracker_raft.identity.principal import AccessRole
@@ -189,7 +190,7 @@ def test_the_metrics_are_those_of_the_table(cluster: Cluster, tmp_path: Path) ->
     with patient_client(cluster.endpoints) as client:
         client.publish("a", content=bytes(32), size=1, manifest_bytes=1, piece_bytes=1 << 19)
         take_backup(client, tmp_path / "backup")
-    documented = {one.name for one in METRICS}
+    documented = {one.name for one in table(fleet_metrics(None, 0))}
     found: dict[str, dict[str, float]] = {}
 
     def complete() -> bool:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tracker_raft.admin.monitoring.actions import PHRASES, described, sentence
+from tracker_raft.fleet.monitoring.monitor import merge_pushes
 
 
 @pytest.mark.parametrize(
@@ -39,6 +40,7 @@ def test_a_push_is_told_once() -> None:
         for index, action, detail in reversed(trail)
     ]
     found = described(rows)
+    merge_pushes(found)
     assert len(found) == len(rows)
     assert [one["text"] for one in found if not one.get("repeated")] == [
         "ann began to push m v4",

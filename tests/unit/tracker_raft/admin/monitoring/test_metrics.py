@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tracker_raft.admin.monitoring.metrics import METRICS
+from tracker_raft.admin.monitoring.metrics import table
+from tracker_raft.fleet.monitoring.metrics import fleet_metrics
 from tracker_raft.support.http.metrics import MetricKind, documented
 
 ROOT = Path(__file__).resolve().parents[5]
+METRICS = table(fleet_metrics(None, 0))
 
 
 def test_the_page_has_the_same_table() -> None:

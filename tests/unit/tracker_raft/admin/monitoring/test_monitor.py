@@ -23,7 +23,8 @@ def test_a_defect_in_a_report_costs_no_link() -> None:
         source: Any = SimpleNamespace(
             links=links, replica=replica, report=report, is_electing=lambda: False
         )
-        Monitor(source)
+        fleet: Any = SimpleNamespace()
+        Monitor(source, lambda measured: fleet)
         links.on_ping("n2", {"report": {}})
         return links.pings("n2"), replica.boundary
 

@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from tracker_raft.admin.monitoring.verdict import judge
+from tracker_raft.admin.monitoring.verdict import Fleet, Headline, judge
 from tracker_raft.admin.monitoring.warnings import ClusterWarning
-from tracker_raft.fleet.monitoring.summary import Fleet, Headline
 from tracker_raft.support.output.severity import Severity
 
 THREE, FIVE = ["n1", "n2", "n3"], ["n1", "n2", "n3", "n4", "n5"]

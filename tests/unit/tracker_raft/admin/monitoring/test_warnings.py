@@ -6,7 +6,8 @@ from typing import Any
 
 import pytest
 
-from tracker_raft.admin.monitoring.warnings import find, missing_copies
+from tracker_raft.admin.monitoring.warnings import find
+from tracker_raft.fleet.monitoring.summary import missing_copies
 
 DAY_MS = 86_400_000
 MEMBER = {

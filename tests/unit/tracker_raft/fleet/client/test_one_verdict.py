@@ -11,13 +11,12 @@ from advice import follow, runbook, typed
 from machine_client import MachineClient
 
 from tracker_raft import RolloutFailed, TurnStep, WaitFailure
-from tracker_raft.admin.monitoring.verdict import judge_fleet
 from tracker_raft.cli import top
 from tracker_raft.fleet.client.calls.waiting import Waiter
 from tracker_raft.fleet.client.verdict import judge
 from tracker_raft.fleet.doctor.rollouts import check_rollouts
 from tracker_raft.fleet.monitoring.hosts import PlacedHosts
-from tracker_raft.fleet.monitoring.summary import describe
+from tracker_raft.fleet.monitoring.summary import describe, judge_fleet
 from tracker_raft.fleet.protocol.copies import ReportCopies, ready_mark
 from tracker_raft.protocol import commands
 

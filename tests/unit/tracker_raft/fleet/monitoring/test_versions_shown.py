@@ -9,12 +9,11 @@ from dataclasses import asdict
 import pytest
 from machine_driver import Driver, content, publish
 
-from tracker_raft.admin.monitoring.verdict import judge_fleet
 from tracker_raft.cli.top import frame
 from tracker_raft.fleet.machine.rollouts.events import EVENTS_MAX, Happened, RolloutEvent
 from tracker_raft.fleet.monitoring.hosts import PLACEMENTS_SHOWN, PlacedHosts
 from tracker_raft.fleet.monitoring.rollout_events import RolloutEvents
-from tracker_raft.fleet.monitoring.summary import describe
+from tracker_raft.fleet.monitoring.summary import describe, judge_fleet
 from tracker_raft.fleet.protocol.copies import ready_mark
 from tracker_raft.protocol.files import Lookup
 from tracker_raft.protocol.records import FileRecord
