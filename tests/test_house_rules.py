@@ -340,13 +340,11 @@ def test_only_the_task_model_and_piece_connections_start_threads() -> None:
 def test_only_one_module_calls_flock() -> None:
     """Broken: a lock whose refusal or whose fate in a forked child differs from all others."""
     found = [
-        f"{shown(path)}:{line}"
+        shown(path)
         for path in sources(*PACKAGES)
-        if shown(path) != "tracker_raft/support/system/locks.py"
-        for used, line in outside(path)
-        if used == "fcntl.flock"
+        if any(isinstance(node, ast.Attribute) and node.attr == "flock" for node in syntax(path))
     ]
-    offenders(found, "locks go through tracker_raft.support.system.locks")
+    assert found == ["tracker_raft/support/system/locks.py"]
 
 
 NAMES_TRACKERS = re.compile(r"(^|\.)_?(trackers|client)$")
