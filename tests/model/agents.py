@@ -19,9 +19,9 @@ from peer.fleet.store.local.journal import Entry
 from peer.tasks import Cancel
 from peer.tasks.scope import Closing
 from tests.model.trackers import NAME, Write, write_of
-from tracker_raft.client.results import Assignment
 from tracker_raft.errors import OutcomeUnknown
 from tracker_raft.fleet.client.calls.turns import TurnCalls
+from tracker_raft.fleet.client.results import Assignment
 from tracker_raft.protocol.records import FileRecord
 
 LOST: Final = "lost"

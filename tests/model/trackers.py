@@ -16,8 +16,8 @@ from hashlib import sha256
 from types import SimpleNamespace
 from typing import Any, Final
 
-from tracker_raft.client.results import Assignment, Rollout
 from tracker_raft.fleet.client.calls.placements import PlacementCalls, _assignments
+from tracker_raft.fleet.client.results import Assignment, Rollout
 from tracker_raft.fleet.machine.copies.conditions import AWAY_MS
 from tracker_raft.fleet.machine.rollouts.releases import ReleaseRow
 from tracker_raft.fleet.machine.rollouts.rows import FAILED, HostRow

@@ -34,34 +34,20 @@ if TYPE_CHECKING:
     from tracker_raft.client.async_client import AsyncTrackerClient as AsyncTrackerClient
     from tracker_raft.client.calls.membership import MemberState as MemberState
     from tracker_raft.client.calls.watch import Watch as Watch
-    from tracker_raft.client.results import AgentRecord as AgentRecord
-    from tracker_raft.client.results import Assignment as Assignment
-    from tracker_raft.client.results import Assignments as Assignments
     from tracker_raft.client.results import AuditedChange as AuditedChange
     from tracker_raft.client.results import AuthorityState as AuthorityState
     from tracker_raft.client.results import KeyState as KeyState
     from tracker_raft.client.results import NamespaceMember as NamespaceMember
     from tracker_raft.client.results import NamespaceState as NamespaceState
     from tracker_raft.client.results import OpenJoinLine as OpenJoinLine
-    from tracker_raft.client.results import OriginState as OriginState
-    from tracker_raft.client.results import OriginUpdate as OriginUpdate
     from tracker_raft.client.results import Page as Page
-    from tracker_raft.client.results import PartClaim as PartClaim
     from tracker_raft.client.results import PeerPage as PeerPage
-    from tracker_raft.client.results import Placement as Placement
     from tracker_raft.client.results import Published as Published
     from tracker_raft.client.results import Quota as Quota
     from tracker_raft.client.results import QuotaUse as QuotaUse
-    from tracker_raft.client.results import Release as Release
     from tracker_raft.client.results import RequestedRole as RequestedRole
     from tracker_raft.client.results import RetentionPolicy as RetentionPolicy
-    from tracker_raft.client.results import Rollout as Rollout
-    from tracker_raft.client.results import RolloutHost as RolloutHost
-    from tracker_raft.client.results import Switches as Switches
-    from tracker_raft.client.results import SwitchFailure as SwitchFailure
     from tracker_raft.client.results import Tagged as Tagged
-    from tracker_raft.client.results import Turn as Turn
-    from tracker_raft.client.results import Undone as Undone
     from tracker_raft.client.results import UserState as UserState
     from tracker_raft.client.tracker_client import TrackerClient as TrackerClient
     from tracker_raft.client.tracker_status import TrackerStatus as TrackerStatus
@@ -71,8 +57,22 @@ if TYPE_CHECKING:
     from tracker_raft.fleet.client.calls.copies import VersionCopies as VersionCopies
     from tracker_raft.fleet.client.calls.staging import Committed as Committed
     from tracker_raft.fleet.client.calls.staging import Staged as Staged
+    from tracker_raft.fleet.client.results import AgentRecord as AgentRecord
+    from tracker_raft.fleet.client.results import Assignment as Assignment
+    from tracker_raft.fleet.client.results import Assignments as Assignments
+    from tracker_raft.fleet.client.results import Placement as Placement
+    from tracker_raft.fleet.client.results import Release as Release
+    from tracker_raft.fleet.client.results import Rollout as Rollout
+    from tracker_raft.fleet.client.results import RolloutHost as RolloutHost
+    from tracker_raft.fleet.client.results import Switches as Switches
+    from tracker_raft.fleet.client.results import SwitchFailure as SwitchFailure
+    from tracker_raft.fleet.client.results import Turn as Turn
+    from tracker_raft.fleet.client.results import Undone as Undone
     from tracker_raft.fleet.client.rollout_wait import RolloutFailed as RolloutFailed
     from tracker_raft.fleet.client.rollout_wait import WaitFailure as WaitFailure
+    from tracker_raft.origins.client import OriginState as OriginState
+    from tracker_raft.origins.client import OriginUpdate as OriginUpdate
+    from tracker_raft.origins.client import PartClaim as PartClaim
 else:
     __getattr__, __dir__, __all__ = exports.attach(
         __name__,
@@ -82,11 +82,12 @@ else:
             "tracker_raft.fleet.client.calls.copies": "Draining MissingCopies VersionCopies",
             "calls.membership": "MemberState",
             "tracker_raft.fleet.client.calls.staging": "Committed Staged",
-            "results": "AgentRecord Assignment Assignments AuditedChange AuthorityState KeyState "
-            "NamespaceMember NamespaceState OpenJoinLine OriginState OriginUpdate Page "
-            "PartClaim PeerPage Placement Published Quota QuotaUse Release RequestedRole "
-            "RetentionPolicy Rollout RolloutHost Switches SwitchFailure Tagged Turn Undone "
-            "UserState",
+            "results": "AuditedChange AuthorityState KeyState NamespaceMember NamespaceState "
+            "OpenJoinLine Page PeerPage Published Quota QuotaUse RequestedRole RetentionPolicy "
+            "Tagged UserState",
+            "tracker_raft.fleet.client.results": "AgentRecord Assignment Assignments Placement "
+            "Release Rollout RolloutHost Switches SwitchFailure Turn Undone",
+            "tracker_raft.origins.client": "OriginState OriginUpdate PartClaim",
             "tracker_raft.fleet.client.rollout_wait": "RolloutFailed WaitFailure",
             "tracker_client": "TrackerClient",
             "tracker_status": "TrackerStatus",

@@ -2,21 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from functools import partial
 from typing import Any
 
 from tracker_raft.client.calls.decode import LevelOrWord, bytes_of, count_of, flag_of, read_reply
 from tracker_raft.client.calls.pages import pages
 from tracker_raft.client.references import check_prefix
-from tracker_raft.client.results import OriginState, OriginUpdate, PartClaim
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.origins.protocol.hashed_files import hashed_name
 from tracker_raft.origins.protocol.operations import READERS
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.commands import check_name, content_bytes
 from tracker_raft.protocol.fields import CONTENT_ID_BYTES
-from tracker_raft.protocol.meta import Meta, checked_meta, meta_text
+from tracker_raft.protocol.meta import NO_META, Meta, checked_meta, meta_text
 from tracker_raft.support.arguments import (
     Duration,
     Rate,
@@ -24,9 +23,74 @@ from tracker_raft.support.arguments import (
     in_bytes,
     in_bytes_s,
 )
+from tracker_raft.support.as_json import AsJson
+from tracker_raft.support.structs import dataclass
 from tracker_raft.support.values import digest_of
 
 PAGE = 500
+
+
+@dataclass(frozen=True, slots=True)
+class OriginState(AsJson):
+    """A name that has an origin and is not published yet."""
+
+    name: str
+    url: str
+    sha256: bytes
+    """The expected SHA-256 of the file at the origin. It is empty if not known."""
+    reason: str
+    """Why the last peer could not read the origin. It is empty if there was no failure."""
+    draft: bytes
+    """The provisional content id under which peers exchange the origin's pieces. It is empty until
+    somebody has read something."""
+    readers: int
+    """How many parts all peers together may read from the origin at a time."""
+    bytes_s: int
+    """The limit on the rate at which all peers together read the origin. 0 means no limit."""
+    manifest_bytes: int
+    size: int
+    """The total bytes of all files at the origin."""
+    pieces: int
+    part_pieces: int
+    """The number of pieces in each part except the last. A part is what one peer claims to read."""
+    in_order: bool
+    """Whether the origin serves no byte ranges, so that one peer reads all of it."""
+    known: int
+    """The number of pieces that were read from the origin so far."""
+    meta: Mapping[str, str] = NO_META
+    """The metadata that the version gets."""
+
+
+@dataclass(frozen=True, slots=True)
+class OriginUpdate(AsJson):
+    """The state of an origin, and the parts that changed."""
+
+    origin: OriginState
+    parts: tuple[tuple[int, bytes], ...]
+    """The changed parts, each as its number and the concatenated hashes of the pieces read so
+    far."""
+    revision: int
+    """The revision of this state. Pass it as ``after`` to get only later changes."""
+    is_free: bool
+    """Whether a part of the origin is free for a peer to claim and read."""
+    peers: int
+    """The number of peers that have pieces of the origin's files."""
+
+
+@dataclass(frozen=True, slots=True)
+class PartClaim(AsJson):
+    """One peer's right, for a limited time, to read a part of an origin's files."""
+
+    part: int
+    """The number of the claimed part. 0 is the claim to describe the origin's files."""
+    fence: int
+    """The number that identifies this claim in the peer's reports."""
+    lease_s: float
+    """How long the claim lasts without a report."""
+    bytes_s: int
+    """The rate at which the peer may read the part. 0 means no limit."""
+    done: int = 0
+    """The number of the part's pieces that were already reported."""
 
 
 class OriginCalls:

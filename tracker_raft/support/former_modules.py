@@ -177,7 +177,13 @@ SUCCESSORS: Final = {
 """The new path of each module that has moved, by its former path. The modules inside a package move
 with it. A successor may have a successor of its own."""
 
-MOVED_NAMES: Final[dict[str, dict[str, str]]] = {}
+MOVED_NAMES: Final[dict[str, dict[str, str]]] = {
+    "tracker_raft.client.results": {
+        "tracker_raft.fleet.client.results": "AgentRecord Assignment Assignments Placement "
+        "Release Rollout RolloutHost Switches SwitchFailure Turn Undone",
+        "tracker_raft.origins.client": "OriginState OriginUpdate PartClaim",
+    },
+}
 """The classes that have left a module which still exists. For each such module, it maps their new
 modules to their names, divided by spaces."""
 

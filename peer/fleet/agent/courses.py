@@ -16,7 +16,7 @@ from peer.fleet.agent.assignments import Assigned
 from peer.fleet.agent.plan import Duty
 from peer.fleet.agent.switches import Switches
 from peer.fleet.lagging import Course, Seen, next_course
-from tracker_raft.client.results import Turn
+from tracker_raft.fleet.client.results import Turn
 
 
 class Contents(NamedTuple):

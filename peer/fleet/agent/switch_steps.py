@@ -46,13 +46,13 @@ from peer.tasks import Cancel, Scope
 from peer.tasks.scope import Closing
 from peer.trackers import Trackers
 from tracker_raft.client.features import if_supported, is_too_old
-from tracker_raft.client.results import Turn
 from tracker_raft.errors import (
     LocalError,
     NotFound,
     P2PError,
     Refused,
 )
+from tracker_raft.fleet.client.results import Turn
 from tracker_raft.fleet.protocol.agents import MESSAGE_BYTES_MAX
 from tracker_raft.fleet.protocol.presence import Presence
 from tracker_raft.fleet.protocol.turns import SwitchState, TurnStep

@@ -43,8 +43,8 @@ from peer.fleet.agent.switching import (
 from peer.fleet.agent.wakeups import Wakeups
 from peer.fleet.store.local.journal import Journal, Phase
 from peer.tasks import Cancel, Scope
-from tracker_raft.client.results import Turn
 from tracker_raft.errors import P2PError
+from tracker_raft.fleet.client.results import Turn
 from tracker_raft.fleet.protocol.agents import AgentReport
 from tracker_raft.fleet.protocol.failure_codes import FailureCode
 from tracker_raft.fleet.protocol.turns import SwitchState

@@ -25,7 +25,7 @@ from typing import NamedTuple, Protocol
 
 from peer.fleet.agent.switch_commands import NO_SERVER, Evidence, Sight, Terms
 from peer.fleet.store.local.journal import Entry, Phase
-from tracker_raft.client.results import Turn
+from tracker_raft.fleet.client.results import Turn
 from tracker_raft.fleet.protocol.presence import Presence
 from tracker_raft.fleet.protocol.turns import SwitchState
 from tracker_raft.protocol.records import FileRecord

@@ -13,8 +13,8 @@ from collections.abc import Iterable
 from typing import Final
 
 from peer.trackers import Trackers
-from tracker_raft.client.results import AgentRecord, Rollout
 from tracker_raft.errors import NotFound, P2PError
+from tracker_raft.fleet.client.results import AgentRecord, Rollout
 from tracker_raft.protocol.commands import AgentState
 
 RESTART_S: Final = 300.0

@@ -1,6 +1,7 @@
 """The fleet's methods of :class:`~tracker_raft.TrackerClient`, and what judges their replies.
 
-:mod:`.calls` has the methods. The other modules serve them and the commands:
+:mod:`.calls` has the methods, and :mod:`.results` what they return. The other modules serve them
+and the commands:
 
 * :mod:`.rollout_wait` decides when a wait for a rollout ends, and :mod:`.old_failures` which
   failures predate that wait. :mod:`.undo` decides to which version a rollout can go back.

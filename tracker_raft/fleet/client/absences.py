@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator
 
-from tracker_raft.client.results import Rollout
+from tracker_raft.fleet.client.results import Rollout
 from tracker_raft.fleet.protocol.placements import RolloutState
 from tracker_raft.fleet.protocol.presence import Presence
 from tracker_raft.fleet.protocol.releases import ReleaseState

@@ -17,7 +17,7 @@ from collections import defaultdict
 from collections.abc import Callable, Sequence
 from typing import Final
 
-from tracker_raft.client.results import RolloutHost
+from tracker_raft.fleet.client.results import RolloutHost
 from tracker_raft.fleet.protocol.placements import RolloutState
 
 RESTARTS_MAX: Final = 3

@@ -5,11 +5,11 @@ from __future__ import annotations
 import math
 from contextlib import suppress
 
-from tracker_raft.client.results import RolloutHost
 from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.errors import NotFound
 from tracker_raft.fleet.client.calls.copies import Draining
 from tracker_raft.fleet.client.crash_loops import CrashLoops, is_moving
+from tracker_raft.fleet.client.results import RolloutHost
 from tracker_raft.fleet.protocol.placements import RolloutState
 
 

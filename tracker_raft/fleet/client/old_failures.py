@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from dataclasses import replace
 from typing import Final
 
-from tracker_raft.client.results import Rollout, RolloutHost
+from tracker_raft.fleet.client.results import Rollout, RolloutHost
 from tracker_raft.fleet.protocol.failure_codes import FailureCode
 from tracker_raft.fleet.protocol.placements import RolloutState
 from tracker_raft.fleet.protocol.turns import SwitchState

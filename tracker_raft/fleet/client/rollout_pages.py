@@ -18,9 +18,9 @@ from itertools import count
 from typing import Any, Final
 
 from tracker_raft.client.calls.decode import flag_of, read_reply
-from tracker_raft.client.results import Rollout, RolloutHost
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.fleet.client.calls.placements import PAGE, rollout_host, rollout_of
+from tracker_raft.fleet.client.results import Rollout, RolloutHost
 from tracker_raft.fleet.client.verdict.tally import UNCOUNTED, Standing, standing_of
 from tracker_raft.fleet.protocol.placements import ReadRollout
 from tracker_raft.support.structs import dataclass

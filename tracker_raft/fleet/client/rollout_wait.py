@@ -21,10 +21,10 @@ from dataclasses import replace
 from enum import StrEnum
 from typing import Final
 
-from tracker_raft.client.results import Release, Rollout, RolloutHost
 from tracker_raft.errors import P2PError
 from tracker_raft.fleet.client.crash_loops import CrashLoops
 from tracker_raft.fleet.client.old_failures import ADMITTED_S, OldFailures
+from tracker_raft.fleet.client.results import Release, Rollout, RolloutHost
 from tracker_raft.fleet.client.verdict import Status, Tally, judge
 from tracker_raft.fleet.client.verdict.rules import unfinished
 from tracker_raft.fleet.client.verdict.tally import ON_THE_WAY, awaits_proof, standing_of

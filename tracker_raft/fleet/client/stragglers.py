@@ -9,8 +9,8 @@ from __future__ import annotations
 import math
 from typing import Final
 
-from tracker_raft.client.results import Rollout, RolloutHost
 from tracker_raft.fleet.client.absences import awaited_server
+from tracker_raft.fleet.client.results import Rollout, RolloutHost
 from tracker_raft.fleet.client.rollout_pages import FEW_HOSTS
 from tracker_raft.fleet.protocol.placements import RolloutState
 from tracker_raft.fleet.protocol.presence import Presence

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from tracker_raft.client.results import Rollout, Undone
 from tracker_raft.errors import BadRequest, Conflict, Unsupported
+from tracker_raft.fleet.client.results import Rollout, Undone
 from tracker_raft.fleet.protocol.releases import ReleaseState
 from tracker_raft.origins.protocol.placed_repos import is_repo, repo_url
 from tracker_raft.protocol.commands import split_reference

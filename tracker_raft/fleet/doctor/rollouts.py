@@ -10,8 +10,8 @@ from typing import Final
 from tracker_raft.admin.doctor.diagnosis import Diagnosis, ok, warning
 from tracker_raft.client import TrackerClient
 from tracker_raft.client.features import is_too_old
-from tracker_raft.client.results import Rollout
 from tracker_raft.errors import NotFound, P2PError
+from tracker_raft.fleet.client.results import Rollout
 from tracker_raft.fleet.client.verdict import Standing, Status, Tally, judge
 from tracker_raft.origins.protocol.placed_repos import repo_url
 from tracker_raft.support.output.hints import quoted_command

@@ -13,8 +13,8 @@ from dataclasses import field
 from itertools import accumulate
 from typing import Any, Final
 
-from tracker_raft.client.results import RolloutHost
 from tracker_raft.fleet.client.calls.placements import rollout_host, rollout_of
+from tracker_raft.fleet.client.results import RolloutHost
 from tracker_raft.fleet.client.verdict import Standing, Status, Tally, Verdict, judge, standing_of
 from tracker_raft.fleet.machine.agents.rendezvous import PlacementKey
 from tracker_raft.fleet.machine.rollouts.progress import DueVersion

@@ -11,10 +11,10 @@ from tracker_raft.client.calls.decode import count_of, flag_of, read_reply
 from tracker_raft.client.calls.omitted import OMITTED, narrowing
 from tracker_raft.client.calls.pages import check_advance, pages
 from tracker_raft.client.references import Reference, check_prefix, reference_of
-from tracker_raft.client.results import AgentRecord, RolloutHost
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.errors import NotFound
 from tracker_raft.fleet.client.calls.placements import ordered_selector, rollout_host
+from tracker_raft.fleet.client.results import AgentRecord, RolloutHost
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.commands import AgentState, FileRecord, RolloutState, check_content
 from tracker_raft.support.arguments import (

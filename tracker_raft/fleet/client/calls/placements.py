@@ -13,14 +13,6 @@ from tracker_raft.client.calls.omitted import OMITTED, narrowing
 from tracker_raft.client.calls.pages import pages
 from tracker_raft.client.features import Feature, is_too_old, soaks_too_early, supports
 from tracker_raft.client.references import Reference, placed_reference, reference_of
-from tracker_raft.client.results import (
-    AgentRecord,
-    Assignment,
-    Assignments,
-    Placement,
-    Rollout,
-    RolloutHost,
-)
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.transport.requester import Requester
@@ -33,6 +25,14 @@ from tracker_raft.errors import (
 )
 from tracker_raft.fleet.client.agent_replies import AgentLease
 from tracker_raft.fleet.client.calls.turns import failure_of, release_of, turn_of
+from tracker_raft.fleet.client.results import (
+    AgentRecord,
+    Assignment,
+    Assignments,
+    Placement,
+    Rollout,
+    RolloutHost,
+)
 from tracker_raft.fleet.protocol.agents import check_labels, join_labels, parse_labels
 from tracker_raft.fleet.protocol.assignment_changes import KnownRows
 from tracker_raft.fleet.protocol.placements import KNOWN_BYTES_MAX

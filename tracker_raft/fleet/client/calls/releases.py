@@ -9,10 +9,10 @@ from tracker_raft.client.calls.decode import LevelOrWord
 from tracker_raft.client.calls.pages import pages
 from tracker_raft.client.features import if_supported
 from tracker_raft.client.references import Reference, placed_reference
-from tracker_raft.client.results import Release
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.fleet.client.calls.turns import release_of
+from tracker_raft.fleet.client.results import Release
 from tracker_raft.fleet.protocol.releases import ReadReleases
 from tracker_raft.protocol.commands import Level, Operation, split_reference
 from tracker_raft.support.arguments import Duration

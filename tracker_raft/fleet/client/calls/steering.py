@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 from tracker_raft.client.calls.decode import count_of, read_reply
 from tracker_raft.client.features import if_supported
 from tracker_raft.client.references import Reference, placed_reference
-from tracker_raft.client.results import PeerPage, Published, Rollout, Tagged, Undone
+from tracker_raft.client.results import PeerPage, Published, Tagged
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.errors import (
     Conflict,
@@ -20,6 +20,7 @@ from tracker_raft.errors import (
     Unsupported,
 )
 from tracker_raft.fleet.client.calls.copies import VersionCopies
+from tracker_raft.fleet.client.results import Rollout, Undone
 from tracker_raft.fleet.client.undo import check_meant, check_movable, is_good, no_way_back
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.commands import FileRecord, split_reference

@@ -10,8 +10,8 @@ from tracker_raft.client.calls.decode import count_of, read_reply
 from tracker_raft.client.calls.pages import pages
 from tracker_raft.client.features import if_supported
 from tracker_raft.client.references import Reference, placed_reference
-from tracker_raft.client.results import Release, Switches, SwitchFailure, Turn
 from tracker_raft.client.transport.call import Reply
+from tracker_raft.fleet.client.results import Release, Switches, SwitchFailure, Turn
 from tracker_raft.fleet.protocol.agents import MESSAGE_BYTES_MAX
 from tracker_raft.fleet.protocol.presence import NO_WORKERS, ServerReport
 from tracker_raft.fleet.protocol.releases import ReleaseState

@@ -12,12 +12,12 @@ from typing import Any, Final
 
 from tracker_raft.client.calls.decode import read_reply
 from tracker_raft.client.references import Reference, placed_reference
-from tracker_raft.client.results import Release, Rollout
 from tracker_raft.client.transport.deadline import Clock, Deadline
 from tracker_raft.client.transport.outages import Trouble, are_reported
 from tracker_raft.errors import NotFound, NoTracker, OutcomeUnknown, P2PError, Unavailable
 from tracker_raft.fleet.client.calls.placements import PlacementCalls
 from tracker_raft.fleet.client.calls.turns import release_of
+from tracker_raft.fleet.client.results import Release, Rollout
 from tracker_raft.fleet.client.rollout_pages import FEW_HOSTS, RolloutPages
 from tracker_raft.fleet.client.rollout_wait import RolloutFailed, Wait, WaitFailure, heir
 from tracker_raft.fleet.protocol.releases import ReadReleases

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final, TypeAlias
 
-from tracker_raft.client.results import Rollout, RolloutHost, SwitchFailure
+from tracker_raft.fleet.client.results import Rollout, RolloutHost, SwitchFailure
 from tracker_raft.fleet.client.verdict.tally import NAMED_MAX
 from tracker_raft.fleet.protocol.failure_codes import FailureCode
 from tracker_raft.fleet.protocol.placements import RolloutState

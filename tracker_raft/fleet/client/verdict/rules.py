@@ -23,7 +23,7 @@ from collections.abc import Sequence
 from enum import StrEnum
 from typing import Final, NamedTuple
 
-from tracker_raft.client.results import Rollout
+from tracker_raft.fleet.client.results import Rollout
 from tracker_raft.fleet.client.verdict import cures
 from tracker_raft.fleet.client.verdict.cures import Culprit
 from tracker_raft.fleet.client.verdict.tally import (

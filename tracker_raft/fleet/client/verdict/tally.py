@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from enum import StrEnum
 from typing import Final
 
-from tracker_raft.client.results import RolloutHost
+from tracker_raft.fleet.client.results import RolloutHost
 from tracker_raft.fleet.protocol.placements import RolloutState
 from tracker_raft.fleet.protocol.presence import Presence
 from tracker_raft.fleet.protocol.turns import SwitchState

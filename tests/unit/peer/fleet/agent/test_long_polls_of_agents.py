@@ -3,8 +3,8 @@
 from types import SimpleNamespace
 
 from peer.fleet.agent.assignments import POLL_S, VERIFIED_S, AssignmentWatch
-from tracker_raft.client.results import Assignment, Assignments
 from tracker_raft.errors import Forbidden
+from tracker_raft.fleet.client.results import Assignment, Assignments
 from tracker_raft.protocol.records import FileRecord
 
 RECORD = FileRecord("m", 1, bytes(32), 10, 100, 1 << 20)

@@ -8,9 +8,9 @@ from played_fleet import run, start
 
 from peer.fleet.pushing.decisions import Step, Waiting
 from tracker_raft import BadRequest, Presence, RolloutState
-from tracker_raft.client.results import SwitchFailure
 from tracker_raft.fleet.client.absences import lost_servers
 from tracker_raft.fleet.client.drain_loops import DrainLoops
+from tracker_raft.fleet.client.results import SwitchFailure
 from tracker_raft.fleet.client.rollout_wait import START_S, Wait
 from tracker_raft.fleet.client.verdict import cures, judge
 from tracker_raft.fleet.doctor.rollouts import check_rollouts

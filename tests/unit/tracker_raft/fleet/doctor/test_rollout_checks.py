@@ -7,8 +7,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from tracker_raft.client.results import Rollout, RolloutHost
 from tracker_raft.errors import Unavailable, UnknownOperation, Unsupported
+from tracker_raft.fleet.client.results import Rollout, RolloutHost
 from tracker_raft.fleet.doctor.rollouts import (
     HOSTS_MAX,
     check_rollouts,

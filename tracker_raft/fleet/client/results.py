@@ -1,0 +1,393 @@
+"""The results of the client's methods for placements, agents and rollouts. Pure."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime
+
+from tracker_raft.fleet.protocol.agents import AgentState
+from tracker_raft.fleet.protocol.failure_codes import FailureCode, is_caused_by
+from tracker_raft.fleet.protocol.placements import RolloutState
+from tracker_raft.fleet.protocol.presence import NO_WORKERS, ServerReport
+from tracker_raft.fleet.protocol.releases import ReleaseState
+from tracker_raft.fleet.protocol.turns import SwitchState
+from tracker_raft.protocol.commands import (
+    FileRecord,
+)
+from tracker_raft.support.as_json import AsJson
+from tracker_raft.support.structs import dataclass
+
+
+@dataclass(frozen=True, slots=True)
+class Placement(AsJson):
+    """A rule that tells the hosts with certain labels to keep a reference."""
+
+    name: str
+    """The reference as it was placed: ``models/a``, ``models/a@stable`` or ``models/a@v3``."""
+    on: str
+    """The labels that select the agents, such as ``gpu=h200,zone=a``. Empty text selects all
+    agents."""
+    copies: int | None
+    """How many of the matching agents keep the reference. None means all of them."""
+    hosts: int
+    """How many agents should have the reference now."""
+    left_s: float | None = None
+    """The time until the placement ends. None means that it has no end."""
+    is_pending: bool = False
+    """Whether the reference does not exist yet, so that its hosts fetch it once it is pushed. Only
+    listings set this."""
+    at_once: int | str | None = None
+    """How many hosts of the reference switch at a time, or a share such as ``"25%"``. None means
+    all."""
+    fetch_only: bool = False
+    """Whether the placement's hosts only fetch the files, and run no switch command."""
+    soak_s: float | None = None
+    """How long each host must run a new version before its turn ends. None means the default."""
+
+
+@dataclass(frozen=True, slots=True)
+class AgentRecord(AsJson):
+    """One agent as the trackers know it."""
+
+    peer: str
+    host: str
+    labels: dict[str, str]
+    """The agent's labels, except the one that names its host."""
+    store_bytes: int
+    store_limit_bytes: int | None
+    """The most bytes that the agent's store may hold. None means that there is no limit."""
+    state: AgentState
+    seen_s: float
+    """How long ago the agent's last heartbeat was."""
+    draining: bool = False
+    key: str = ""
+    """The id of the agent's key, as in :attr:`KeyState.key`. Only operators see it."""
+    is_reader: bool = False
+    """Whether the agent's key is known to have the reader role, which cannot publish."""
+    late_s: float = 0.0
+    """How much longer the agent gets copies only if no other can, because a spare has finished one
+    before it. It is 0 for a healthy agent."""
+    start_id: int = 0
+    """A number that changes when the agent restarts, or 0 if it is not known."""
+
+
+@dataclass(frozen=True, slots=True)
+class Turn(AsJson):
+    """The state of one agent's *turn*: the trackers' permission to switch a name to another
+    version."""
+
+    paced: bool = False
+    """Whether the agent needs the trackers' permission before it switches versions."""
+    state: SwitchState | None = None
+    """The state of the agent's switch. None means that it is not queued, not switching and not
+    failed."""
+    version: int = 0
+    """The version that ``state`` is about. :attr:`content` is its content id."""
+    content: bytes = b""
+    may_ask: bool = False
+    """Whether the agent is queued and a turn is free for it, so that it should ask again."""
+    asks: int = 0
+    """How often the agent was queued for a turn."""
+    granted: bool = False
+    """Whether the agent may begin its switch. Only the reply to a request for a turn sets this."""
+    halted: bool = False
+    """Whether a failure has halted the rollout. An assignment says so only to a host that has taken
+    the version without a server."""
+    runs: int | None = None
+    """The version that the trackers believe the host runs, or 0 for none. None means that they do
+    not ask for it."""
+    down: bool = False
+    """Whether the trackers believe that the host's server is out of service."""
+    back: bool = False
+    """Whether the agent has a turn, and the reference names a version that has been rolled out
+    before."""
+    stale: bool = False
+    """Whether the host may no longer switch to the version that it asked for. Only the reply to a
+    request for a turn sets this."""
+    good: bytes = b""
+    """The content of the last good version, while the reference names another."""
+    floor: int = 0
+    """The highest superseded version that the host must not switch to after a rollback."""
+    proved: int | None = None
+    """The last version that servers have proved and nobody has undone, or 0 for none. None means
+    that the trackers know of no server, or that the cluster is below version 10."""
+    undone: bool = False
+    """Whether the version :attr:`runs` was given up, or has halted and fails on this host."""
+    soak_s: float | None = None
+    """The soak of the placement, or None if it was given none."""
+    server: ServerReport = NO_WORKERS
+    """What the trackers have recorded of the host's Python workers."""
+
+
+@dataclass(frozen=True, slots=True)
+class SwitchFailure(AsJson):
+    """A host that failed to switch to a version."""
+
+    peer: str
+    host: str
+    message: str
+    previous: int = 0
+    """The version that the host returned to, or 0 for none."""
+
+
+@dataclass(frozen=True, slots=True)
+class Release(AsJson):
+    """One period in which a placed reference named one version. It needs cluster version 7."""
+
+    number: int
+    """The sequence number of this release among those of its reference."""
+    version: int
+    state: ReleaseState
+    time_ms: int = 0
+    """When the release began, in milliseconds since 1970, or 0 if that is unknown."""
+    by: str = ""
+    """The user who made the release, or empty text if that is unknown."""
+    back: bool = False
+    """Whether this release is a rollback to an earlier complete release."""
+    proven: bool = False
+    """Whether a host's switch command has succeeded with this release."""
+    host: str = ""
+    """The host on which the release failed first. It is empty if the release has not failed."""
+    message: str = ""
+    """Why the release failed on :attr:`host`."""
+    was_complete: bool = False
+    """Whether the release had completed before it was undone, or before its first server came."""
+
+    def __repr__(self) -> str:
+        return f"<Release {self.number} of v{self.version}: {self.state.value}>"
+
+    @property
+    def released_at(self) -> datetime | None:
+        """When the release began, as a date in UTC, or None if that is unknown."""
+        return datetime.fromtimestamp(self.time_ms / 1000, UTC) if self.time_ms else None
+
+
+@dataclass(frozen=True, slots=True)
+class Switches(AsJson):
+    """How many hosts are queued, switch or have failed to switch a placed name."""
+
+    name: str
+    version: int
+    """The version that the name refers to now, or 0 for none."""
+    at_once: int | None
+    """How many hosts may switch at a time. None means that there is no limit."""
+    queued: int
+    switching: int
+    """The number of hosts that are switching, including those that return to their previous
+    version."""
+    failed: int
+    halted: bool
+    failure: SwitchFailure | None = None
+    """The first failed switch, if any."""
+    down: int = 0
+    """The number of hosts that are out of service after a failure, without the skipped ones."""
+    blocked: SwitchFailure | None = None
+    """A host that is down and cannot try this version, so that no other host may begin."""
+    release: Release | None = None
+    """The present release of the name. It is None if there is none, or the cluster is below version
+    7."""
+    unproven: bool = False
+    """Whether no host with a switch command is left, or restarting, that could show that the
+    version works."""
+
+
+_NO_TURN = Turn()
+
+
+@dataclass(frozen=True, slots=True)
+class Assignment(AsJson):
+    """A name that an agent should have."""
+
+    name: str
+    """The reference, exactly as it was placed."""
+    record: FileRecord | None
+    """The version that the name refers to now. None means that the name has an origin, and
+    nobody has published it yet."""
+    turn: Turn = _NO_TURN
+    fetch_only: bool = False
+    """Whether the agent only fetches the files, and runs no switch command."""
+    fallback: FileRecord | None = None
+    """The last good version, with the tag's signature of that time. Only a host that runs no
+    version gets it, while the rollout cannot go on."""
+    check: int = 0
+    """The number under which a push wants the stored files hashed again, or 0."""
+
+
+@dataclass(frozen=True, slots=True)
+class Assignments(AsJson):
+    """All references and versions that the trackers want one agent to have."""
+
+    revision: str
+    """A text that identifies these assignments. It is equal for equal assignments, on every
+    tracker."""
+    assignments: tuple[Assignment, ...]
+    kept: tuple[Assignment, ...] = ()
+    """The next versions that the agent is chosen to keep a copy of and does not hold yet."""
+    run: int = 0
+    """The random number with which the agent's process is registered, or 0 if it is not."""
+    copies_revision: int = 0
+    held: tuple[Assignment, ...] = ()
+    """The references that have no version to fetch, whose symlinks on the host stay as they are."""
+    has_releases: bool = False
+    """Whether the cluster records releases, as it does from version 7 on."""
+    wait_s: float = 0.0
+    """How long the trackers of a large fleet want the next request to wait, and otherwise 0."""
+
+
+@dataclass(frozen=True, slots=True)
+class RolloutHost(AsJson):
+    """The progress of one agent in a rollout."""
+
+    peer: str
+    host: str
+    state: RolloutState
+    percent: int = 0
+    rate_bytes_s: int = 0
+    message: str = ""
+    """Why the host's fetch or switch failed."""
+    switch: SwitchState | None = None
+    """The state of the host's switch. None means that it is not queued, not switching and not
+    failed."""
+    previous: int = 0
+    """The version that the host returned to after a failed switch, or 0 for none."""
+    runs: int = 0
+    """The version that the host runs, or ran before it went down. 0 means none, or that it is not
+    known."""
+    down: bool = False
+    """Whether the host's last switch command failed, so that its server counts as out of
+    service."""
+    skipped: bool = False
+    """Whether the rollout goes on without this host (``skip_host``)."""
+    retries: bool = False
+    """Whether the host retries its failed switch by itself. Such a failure halts nothing."""
+    switching_s: float | None = None
+    """How long the host has had its turn to switch, or None if it has no turn."""
+    server: bool = False
+    """Whether the host has a switch command, so that it can show that a version works. It is False
+    below cluster version 7."""
+    restarting: bool = False
+    """Whether the host's agent is gone, but the release waits for it as long as a restart may
+    take."""
+    behind: int = 0
+    """How many releases have begun since the one that the host runs."""
+    code: str = ""
+    """The :class:`FailureCode` of the host's failure. It is empty without a failure, below cluster
+    version 10, and for the fetches of agents before release 0.9.0."""
+    presence: str = ""
+    """The :class:`Presence` of the host's Python workers. It is empty if the host does not depend
+    on any, and below cluster version 10."""
+    programs: tuple[str, ...] = ()
+    """Up to four Python programs that follow the reference on this host."""
+    left: tuple[str, ...] = ()
+    """The programs that have left lately, and prove nothing."""
+    start_id: int = 0
+    """A number that changes when the agent restarts, or 0 if it is not known."""
+    keeps_restarting: bool = False
+    """Whether the host's agent restarts again and again without progress. Only a wait sets this."""
+
+    def has_failed_with(self, cause: FailureCode) -> bool:
+        """Whether the host's failure has this cause. Unlike a comparison with ``code``, this also
+        works with older agents and trackers. A cause that it cannot tell counts as ``OTHER``."""
+        if not self.code and self.switch in (SwitchState.FAILED, SwitchState.RETURNING):
+            return cause == FailureCode.SWITCH_FAILED  # its message has the server's own words
+        if not self.code and self.state is not RolloutState.FAILED:
+            return False
+        causes = [one for one in FailureCode if is_caused_by(one, self.code, self.message)]
+        return cause in (causes or [FailureCode.OTHER])
+
+    @property
+    def refuses_signer(self) -> bool:
+        """Whether the host has failed because it does not trust the version's signer. No retry
+        changes that."""
+        is_fetch_failure = self.state is RolloutState.FAILED and self.switch is None
+        return is_fetch_failure and self.has_failed_with(FailureCode.UNTRUSTED_SIGNER)
+
+
+@dataclass(frozen=True, slots=True)
+class Rollout(AsJson):
+    """The progress of all agents that should have a placed reference."""
+
+    name: str
+    file: FileRecord | None
+    """The version that the hosts should have. None means that nothing has this name now."""
+    hosts: tuple[RolloutHost, ...]
+    unassigned: int = 0
+    """The number of wanted copies for which no agent is available."""
+    is_bound: bool = False
+    """Whether the name has no version yet, and agents read its files at their origin."""
+    at_once: int | None = None
+    """How many hosts switch versions at a time. None means all."""
+    halted: SwitchFailure | None = None
+    """The failure that keeps the other hosts from switching."""
+    blocked: SwitchFailure | None = None
+    """A host that is down and cannot try this version, so that no other host may begin."""
+    last_good: int = 0
+    """The latest version whose rollout completed, or 0 for none."""
+    undo: int = 0
+    """The version that an undo goes back to, or 0 for none. It is the last good version, or the one
+    before if the reference names that already."""
+    release: Release | None = None
+    """The present release of the reference. It is None if there is none, or the cluster is below
+    version 7."""
+    unproven: bool = False
+    """Whether no host with a switch command is left, or restarting, that could show that the
+    version works."""
+    is_past: bool = False
+    """Whether the release has completed and the reference has moved on since, so that ``hosts`` is
+    empty. Only the result of a wait sets this."""
+    soak_s: float | None = None
+    """How long each host must run a new version before its turn ends. None means the default."""
+
+    def __repr__(self) -> str:
+        version = "no version" if self.file is None else f"v{self.file.version}"
+        done = f"{self.count(RolloutState.HAS)} of {len(self.hosts)} hosts have it"
+        done = "complete, and superseded since" if self.is_past else done
+        return f"<Rollout {self.name!r} at {version}: {self.obstacle or done}>"
+
+    def count(self, state: RolloutState) -> int:
+        return sum(host.state is state for host in self.hosts)
+
+    @property
+    def awaited(self) -> tuple[RolloutHost, ...]:
+        """The hosts that the rollout waits for: those that are not skipped, and are live or only
+        restarting."""
+        from tracker_raft.fleet.client.verdict.tally import UNCOUNTED, standing_of
+
+        return tuple(one for one in self.hosts if standing_of(one) not in UNCOUNTED)
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether all :attr:`awaited` hosts have the version, and there is no :attr:`obstacle`."""
+        from tracker_raft.fleet.client.verdict import Status, judge
+
+        return judge(self).status is Status.COMPLETE
+
+    @property
+    def obstacle(self) -> str:
+        """Why the rollout will not complete unless something changes. It is empty if nothing is in
+        the way."""
+        from tracker_raft.fleet.client.verdict import judge
+
+        return judge(self).obstacle
+
+
+@dataclass(frozen=True, slots=True)
+class Undone(AsJson):
+    """The result of undoing a rollout."""
+
+    name: str
+    """The reference, exactly as it was placed."""
+    file: FileRecord
+    """The version that the reference names now."""
+    before: int
+    """The version that the reference named before the undo, or 0 for none."""
+    restored: int
+    """The good version that the undo went back to. For a name without a tag, ``file`` is a new
+    version with its files."""
+    was_good: bool
+    """Whether the reference named the last good version already, so that it went to the one
+    before."""
+    warning: str = ""
+    """A warning for the caller, such as why hosts may refuse the signature, or empty text."""
+    release: Release | None = None
+    """The release that was given up, as it was before the undo. It is None if the cluster is below
+    version 7."""
