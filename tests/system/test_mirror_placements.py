@@ -8,13 +8,13 @@ import pytest
 from peer.fleet.agent.shared_layers import LEFT_OUT, OPEN, sharing_problem
 from peer.origins.cli import origin_row
 from tracker_raft import TrackerClient
-from tracker_raft.client.colon_names import image_meant
 from tracker_raft.client.trust.joining import join_cluster
 from tracker_raft.cluster import Cluster
 from tracker_raft.errors import NotFound
 from tracker_raft.fleet.cli.history import print_history
 from tracker_raft.identity.join_line import JoinLine
 from tracker_raft.origins.protocol.hashed_files import hashed_draft
+from tracker_raft.origins.protocol.image_names import image_meant
 from tracker_raft.origins.protocol.placed_repos import (
     NO_HUB_MIRROR,
     TOO_OLD,

@@ -9,7 +9,7 @@ from typing import Final
 import click
 
 from tracker_raft.client import TrackerClient
-from tracker_raft.client.colon_names import colon_hint, reference_meant
+from tracker_raft.client.references import colon_hint, reference_meant
 from tracker_raft.errors import P2PError
 from tracker_raft.protocol.commands import Level, split_reference
 from tracker_raft.settings import Settings

@@ -191,7 +191,7 @@ class Program(Guarded):
         typed: Typed = ctx.meta.get(_TYPED, {})
         names = [words[0] for one, words in typed.items() if isinstance(one, click.Argument)]
         if isinstance(error, NotFound) and ctx.invoked_subcommand in _OF_REFERENCES:
-            from tracker_raft.client.colon_names import colon_hint  # a tracker holds no client
+            from tracker_raft.client.references import colon_hint  # a tracker holds no client
 
             if hint := next(filter(None, map(colon_hint, names)), ""):
                 return "" if hint in error.message else hint

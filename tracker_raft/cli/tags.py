@@ -9,7 +9,7 @@ import click
 from tracker_raft.cli.common import check_no_path, emit_json, json_option
 from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.client import TrackerClient
-from tracker_raft.client.colon_names import colon_hint
+from tracker_raft.client.references import colon_hint
 from tracker_raft.errors import BadRequest, P2PError
 from tracker_raft.protocol.commands import VERSION_MAX, Untag, check_tag, split_reference
 from tracker_raft.support.output.hints import command_line, quoted_command

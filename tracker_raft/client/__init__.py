@@ -22,8 +22,8 @@ Modules, in reading order
 The other modules judge replies and arguments for those methods and for commands:
 
 * :mod:`.features` says whether the trackers are new enough for a call.
-* :mod:`.colon_names` recognises ``NAME:TAG`` where ``NAME@TAG`` is meant.
-* :mod:`.references` reads a version from text, a record or a result.
+* :mod:`.references` reads a version from text, a record or a result, and recognises ``NAME:TAG``
+  where ``NAME@TAG`` is meant.
 """
 
 from typing import TYPE_CHECKING

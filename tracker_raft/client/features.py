@@ -10,13 +10,12 @@ the next call may reach another release. So the refusal of a call decides.
 from __future__ import annotations
 
 from contextlib import AbstractContextManager
-from enum import Enum
 from typing import TYPE_CHECKING, Final, Protocol
 
 from tracker_raft.client.transport.call import ProtocolRefused
 from tracker_raft.errors import UnknownOperation, Unsupported
 from tracker_raft.protocol import commands
-from tracker_raft.versions import SOFTWARE_SINCE, Features
+from tracker_raft.support.structs import dataclass
 
 if TYPE_CHECKING:
     from tracker_raft.client.transport.call import Reply
@@ -26,14 +25,17 @@ _TOO_OLD: Final = UnknownOperation, Unsupported
 """The tracker's release lacks the operation, or the cluster's version does not allow it yet."""
 
 
-class Feature(Enum):
-    """Each value is a cheap read, and the key that its reply must have, if any."""
+@dataclass(frozen=True, slots=True)
+class Feature:
+    """Something that only newer trackers can do."""
 
-    COPIES = commands.ReadMissingCopies(limit=1), ""
-    TURNS = commands.ReadSwitches(limit=1), ""
-    SOAKS = commands.ReadSwitches(limit=1), "soaks"
-    META = commands.NextVersions(()), "meta"
-    IMAGES = META
+    question: commands.Operation
+    """A cheap read that shows the feature."""
+    key: str = ""
+    """The key that the reply must have, if any."""
+
+
+META_FEATURE: Final = Feature(commands.NextVersions(()), "meta")
 
 
 class _Client(Protocol):
@@ -41,19 +43,10 @@ class _Client(Protocol):
 
 
 def supports(client: _Client, feature: Feature, deadline_s: Duration | None = None) -> bool:
-    question, key = feature.value
     with if_supported():
-        reply = client.call(question, deadline_s=deadline_s)
-        return not key or reply.body.get(key) is True
+        reply = client.call(feature.question, deadline_s=deadline_s)
+        return not feature.key or reply.body.get(feature.key) is True
     return False
-
-
-def soaks_too_early() -> Unsupported:
-    since = Features.soaks.since
-    return Unsupported(
-        f"a soak needs cluster version {since}; nothing was placed. Upgrade all trackers to "
-        f"release {SOFTWARE_SINCE[since]} or later, or place it without a soak"
-    )
 
 
 def if_supported() -> AbstractContextManager[None, bool]:

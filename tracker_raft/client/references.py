@@ -1,11 +1,14 @@
-"""The forms in which a call takes a version: as text, as a record, or as a result. Pure."""
+"""The forms in which a call takes a version: as text, as a record, or as a result. Pure.
+
+Container tools write ``NAME:TAG`` for ``NAME@TAG``. A name may contain a colon, so that form only
+gets a hint (:func:`colon_hint`).
+"""
 
 from __future__ import annotations
 
 from typing import Protocol, TypeAlias
 
 from tracker_raft.errors import BadArgument, BadRequest
-from tracker_raft.origins.protocol.placed_repos import placed_name
 from tracker_raft.protocol.commands import FileRecord, split_reference
 
 
@@ -40,11 +43,6 @@ def reference_of(given: Reference) -> str:
     return record_of(given).versioned
 
 
-def placed_reference(given: Reference) -> str:
-    """Return the reference as placements have it. It may also be an ``hf://`` or ``oci://`` URL."""
-    return placed_name(reference_of(given))
-
-
 def name_of(given: Reference) -> str:
     """Return the name alone, without a tag or version."""
     return split_reference(reference_of(given))[0]
@@ -58,3 +56,22 @@ def check_prefix(prefix: str) -> None:
             f"the prefix {prefix!r} has an '@', which names do not have. Pass {name!r}, or find "
             f"one version with lookup()"
         )
+
+
+def reference_meant(text: object) -> str | None:
+    """Return the reference that text with a colon probably means, such as ``a@stable`` for
+    ``a:stable``. Return None for text of another form."""
+    if not isinstance(text, str) or "@" in text or "://" in text:
+        return None
+    name, _, which = text.rpartition(":")
+    try:
+        split_reference(f"{name}@{which}")
+    except BadRequest:
+        return None
+    return f"{name}@{which}"
+
+
+def colon_hint(text: object) -> str:
+    """A sentence to append to an error about the name ``text``; empty if there is no hint."""
+    meant = reference_meant(text)
+    return "" if meant is None else f". A tag or version follows '@', not ':', as in {meant}"

@@ -63,8 +63,7 @@ from tracker_raft.client.calls.publishing import PublishingCalls
 from tracker_raft.client.calls.retention import RetentionCalls
 from tracker_raft.client.calls.users import UserCalls
 from tracker_raft.client.calls.watch import Watch, Watches
-from tracker_raft.client.colon_names import colon_hint
-from tracker_raft.client.references import Reference, check_prefix, reference_of
+from tracker_raft.client.references import Reference, check_prefix, colon_hint, reference_of
 from tracker_raft.client.results import Page, PeerPage
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Clock, Deadline

@@ -16,7 +16,6 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, NamedTuple
 
-from tracker_raft.client.features import soaks_too_early
 from tracker_raft.config import Address, MachineLimits, WireLimits
 from tracker_raft.errors import (
     BadRequest,
@@ -31,7 +30,7 @@ from tracker_raft.errors import (
     Unsupported,
 )
 from tracker_raft.fleet.protocol.agents import check_labels_allowed
-from tracker_raft.fleet.protocol.turns import require_turns
+from tracker_raft.fleet.protocol.turns import require_turns, soaks_too_early
 from tracker_raft.fleet.server.assignments import AssignmentBoard
 from tracker_raft.fleet.server.reach import Reach
 from tracker_raft.identity import rights

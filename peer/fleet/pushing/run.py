@@ -64,7 +64,7 @@ from peer.transfer.announce.publishing import check_holds, version_meant
 from peer.transfer.download import time_limits
 from peer.transfer.download.downloader import Cancelled
 from tracker_raft.client import AgentRecord, Rollout, Undone
-from tracker_raft.client.features import Feature, if_supported, supports
+from tracker_raft.client.features import if_supported, supports
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.transport.outages import Trouble
 from tracker_raft.errors import (
@@ -77,7 +77,7 @@ from tracker_raft.errors import (
     Unsupported,
 )
 from tracker_raft.fleet.client.absences import lost_servers
-from tracker_raft.fleet.client.calls.copies import VersionCopies
+from tracker_raft.fleet.client.calls.copies import COPIES_FEATURE, VersionCopies
 from tracker_raft.fleet.client.calls.waiting import OUTAGE_S, Waiter, is_unreachable, note_outage
 from tracker_raft.fleet.client.rollout_wait import RolloutFailed, WaitFailure
 from tracker_raft.fleet.protocol.placements import RolloutState
@@ -630,7 +630,7 @@ class Push:
             yield late
 
     def _check_cluster(self) -> None:
-        if not supports(self._client, Feature.COPIES):
+        if not supports(self._client, COPIES_FEATURE):
             raise Unsupported(
                 "push needs release 0.3.0 on all trackers; nothing was published. Until then use "
                 "'share' and 'place'"

@@ -14,7 +14,7 @@ from typing import Any, Final
 from peer.files.shared_files import Content
 from tracker_raft.client import TrackerClient
 from tracker_raft.client.calls.publishing import publish_after
-from tracker_raft.client.features import Feature, supports
+from tracker_raft.client.features import META_FEATURE, supports
 from tracker_raft.errors import Busy, Conflict, NotFound, Unsupported
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.commands import FileRecord
@@ -35,7 +35,7 @@ class NameLost(Conflict):
 def require_free(client: TrackerClient, name: str) -> None:
     """Raise :class:`Conflict` if ``name`` is pushed or placed, and :class:`Unsupported` if the
     trackers cannot guard a write."""
-    if not supports(client, Feature.META):
+    if not supports(client, META_FEATURE):
         raise Unsupported(
             "watching needs cluster version 7, or it could replace another's version; nothing was "
             "shared. Upgrade the trackers, or share without watching"

@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from tracker_raft.client.calls.decode import flag_of, read_reply
-from tracker_raft.client.features import Feature, supports
+from tracker_raft.client.features import META_FEATURE, supports
 from tracker_raft.client.results import Published
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Deadline
@@ -44,7 +44,7 @@ class PublishingCalls:
         """
         if not checked_meta(meta) or self._keeps_meta:
             return
-        if not supports(self, Feature.META, deadline_s):
+        if not supports(self, META_FEATURE, deadline_s):
             raise meta_unsupported()
         self._keeps_meta = True
 

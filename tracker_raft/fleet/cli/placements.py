@@ -15,14 +15,15 @@ from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.cli.value_types import Duration, Parsed, time_option
 from tracker_raft.client import AgentRecord, Placement, TrackerClient
 from tracker_raft.client.calls.omitted import OMITTED
-from tracker_raft.client.colon_names import image_meant, reference_meant
 from tracker_raft.client.features import is_too_old
+from tracker_raft.client.references import reference_meant
 from tracker_raft.errors import BadRequest, NotFound, Unsupported
 from tracker_raft.fleet.cli.agents_wait import wait_for_agents
 from tracker_raft.fleet.client.calls.waiting import is_unreachable
 from tracker_raft.fleet.protocol.agents import HOST_LABEL, LABELS_MAX, AgentState, join_labels
 from tracker_raft.fleet.protocol.placements import COPIES_MAX, SOAK_MAX_MS, TTL_MAX_MS, TTL_MIN_MS
 from tracker_raft.fleet.protocol.turns import parse_at_once
+from tracker_raft.origins.protocol.image_names import image_meant
 from tracker_raft.origins.protocol.placed_repos import is_repo, placed_name, repo_url
 from tracker_raft.protocol.commands import split_reference
 from tracker_raft.settings import Settings

@@ -94,3 +94,16 @@ def image_url(typed: str) -> str:
             )
     reference = f"@{digest}" if digest else f":{tag or 'latest'}"
     return f"{SCHEME}{registry}/{full_path(registry, path)}{reference}"
+
+
+def image_meant(text: str) -> str | None:
+    """Return the image URL for a ``REGISTRY/REPO[:TAG]`` that lacks its scheme, or None for text of
+    another form."""
+    host, _, path = text.partition("/")
+    has_tag_of_ours = "@" in text and "@sha256:" not in text
+    if not path or has_tag_of_ours or not (host == "localhost" or {*host} & {".", ":"}):
+        return None
+    try:
+        return image_url(SCHEME + text)
+    except BadRequest:
+        return None

@@ -18,7 +18,7 @@ from simulated_time import SimulatedTime
 from waiting import LIMIT_S
 
 from tracker_raft.client import TrackerClient
-from tracker_raft.client.features import Feature, supports
+from tracker_raft.client.features import META_FEATURE, supports
 from tracker_raft.client.transport import connection, connections, requester
 from tracker_raft.client.transport.dial import ConnectionLost
 from tracker_raft.client.transport.requester import CLOSE_SESSION_S, REST_JITTER
@@ -226,7 +226,7 @@ def test_a_refused_protocol_is_no_missing_feature():
         client(one) as tracker,
         pytest.raises(Unsupported, match="as scripted"),
     ):
-        supports(tracker, Feature.COPIES)
+        supports(tracker, META_FEATURE)
 
 
 def test_learned_trackers_are_used_after_the_given_one_died() -> None:

@@ -10,6 +10,7 @@ from typing import Any
 from tracker_raft.client.calls.decode import count_of, flag_of, read_reply
 from tracker_raft.client.calls.omitted import OMITTED, narrowing
 from tracker_raft.client.calls.pages import check_advance, pages
+from tracker_raft.client.features import Feature
 from tracker_raft.client.references import Reference, check_prefix, reference_of
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.errors import NotFound
@@ -27,6 +28,7 @@ from tracker_raft.support.as_json import AsJson
 from tracker_raft.support.structs import dataclass
 
 PAGE = 500
+COPIES_FEATURE = Feature(commands.ReadMissingCopies(limit=1))
 
 
 @dataclass(frozen=True, slots=True)

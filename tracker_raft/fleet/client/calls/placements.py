@@ -11,8 +11,8 @@ from typing import Any
 from tracker_raft.client.calls.decode import count_of, learn_tickets, milliseconds, read_reply
 from tracker_raft.client.calls.omitted import OMITTED, narrowing
 from tracker_raft.client.calls.pages import pages
-from tracker_raft.client.features import Feature, is_too_old, soaks_too_early, supports
-from tracker_raft.client.references import Reference, placed_reference, reference_of
+from tracker_raft.client.features import META_FEATURE, Feature, is_too_old, supports
+from tracker_raft.client.references import Reference, reference_of
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.transport.requester import Requester
@@ -36,12 +36,18 @@ from tracker_raft.fleet.client.results import (
 from tracker_raft.fleet.protocol.agents import check_labels, join_labels, parse_labels
 from tracker_raft.fleet.protocol.assignment_changes import KnownRows
 from tracker_raft.fleet.protocol.placements import KNOWN_BYTES_MAX
-from tracker_raft.fleet.protocol.turns import SwitchState, parse_at_once, turns_too_early
+from tracker_raft.fleet.protocol.turns import (
+    SwitchState,
+    parse_at_once,
+    soaks_too_early,
+    turns_too_early,
+)
 from tracker_raft.identity.tickets import Tickets
 from tracker_raft.origins.protocol.placed_repos import (
     BOUND_TO,
     is_image,
     is_repo,
+    placed_name,
     placed_prefix,
     repo_url,
     round_url,
@@ -66,6 +72,11 @@ PAGE = 500
 SILENCE_S = 5.0
 """Silence after which a tracker is pinged while an agent waits. Long, because many agents wait all
 the time."""
+
+TURNS_FEATURE = Feature(commands.ReadSwitches(limit=1))
+SOAKS_FEATURE = Feature(commands.ReadSwitches(limit=1), "soaks")
+IMAGES_FEATURE = META_FEATURE
+"""Images need the same cluster version as metadata."""
 
 
 class PlacementCalls:
@@ -135,7 +146,8 @@ class PlacementCalls:
         Example:
             >>> placed = client.place("models/a@stable", on={"gpu": "h200"}, ttl_s="7d")
         """
-        given, name = reference_of(name), placed_reference(name)
+        given = reference_of(name)
+        name = placed_name(given)
         if at_once is not None and is_image(name):
             raise BadRequest(f"hosts do not switch to an image; place {given} without at_once")
         if soak_s is not None and (name != given or is_image(name)):
@@ -151,7 +163,7 @@ class PlacementCalls:
         pace = (0, 0) if at_once is None else parse_at_once(at_once)
         make = commands.Preheat if fetch_only else commands.AddPlacement
         operation = make(name, selector, copies or 0, ttl_ms, ahead, *pace, soak_ms=soak_ms)
-        if soak_ms is not None and not supports(self, Feature.SOAKS, deadline_s):
+        if soak_ms is not None and not supports(self, SOAKS_FEATURE, deadline_s):
             raise soaks_too_early()
         if operation.is_paced:
             self._require_turns(deadline_s)
@@ -179,7 +191,7 @@ class PlacementCalls:
         if not is_image(name):
             self.call(commands.BindOrigin(name, BOUND_TO), deadline_s=deadline.rest())
             return
-        if not supports(self, Feature.IMAGES, deadline.rest()):
+        if not supports(self, IMAGES_FEATURE, deadline.rest()):
             raise Unsupported(
                 f"placing an image needs release {SOFTWARE_SINCE[IMAGES_SINCE]} or later on all "
                 f"trackers, and cluster version {IMAGES_SINCE}; nothing was done"
@@ -193,7 +205,7 @@ class PlacementCalls:
     def _require_turns(self, deadline_s: Duration | None) -> None:
         """Raise an error unless the tracker supports turns. An older one would ignore ``at_once``,
         and all hosts would switch together."""
-        if not supports(self, Feature.TURNS, deadline_s):
+        if not supports(self, TURNS_FEATURE, deadline_s):
             raise turns_too_early("a tracker runs an older release")
 
     def unplace(
@@ -220,7 +232,8 @@ class PlacementCalls:
         Example:
             >>> client.unplace("models/a@stable", on={"gpu": "h200"})
         """
-        given, name = reference_of(name), placed_reference(name)
+        given = reference_of(name)
+        name = placed_name(given)
         if on == "" and on is not OMITTED:
             placed = self.placements(name.partition("@")[0], deadline_s=deadline_s)
             if not any(one.name == name and one.on for one in placed):
@@ -298,7 +311,7 @@ class PlacementCalls:
         Example:
             >>> print(client.rollout("models/a@stable").is_complete)
         """
-        name = placed_reference(name)
+        name = placed_name(reference_of(name))
         call = partial(self.call, deadline_s=deadline_s)
         make = partial(commands.ReadRollout, name, limit=PAGE)
         hosts: list[RolloutHost] = []

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from tracker_raft.client.calls.decode import count_of, read_reply
 from tracker_raft.client.features import if_supported
-from tracker_raft.client.references import Reference, placed_reference
+from tracker_raft.client.references import Reference, reference_of
 from tracker_raft.client.results import PeerPage, Published, Tagged
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.errors import (
@@ -22,6 +22,7 @@ from tracker_raft.errors import (
 from tracker_raft.fleet.client.calls.copies import VersionCopies
 from tracker_raft.fleet.client.results import Rollout, Undone
 from tracker_raft.fleet.client.undo import check_meant, check_movable, is_good, no_way_back
+from tracker_raft.origins.protocol.placed_repos import placed_name
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.commands import FileRecord, split_reference
 from tracker_raft.protocol.fields import VERSION_MAX, check_int
@@ -80,7 +81,7 @@ class SteeringCalls:
         Example:
             >>> agents = client.skip_host("models/a@stable", "gpu3")
         """
-        name = placed_reference(name)
+        name = placed_name(reference_of(name))
         operation = commands.SkipHost(name, host)
         with if_supported():
             reply = self.call(operation, deadline_s=deadline_s)
@@ -128,7 +129,7 @@ class SteeringCalls:
         Example:
             >>> undone = client.undo_rollout("models/a@stable")
         """
-        name = placed_reference(name)
+        name = placed_name(reference_of(name))
         check_movable(name)
         if version is not None:
             check_int("version", version, 1, VERSION_MAX)

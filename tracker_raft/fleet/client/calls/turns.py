@@ -9,13 +9,14 @@ from typing import Any
 from tracker_raft.client.calls.decode import count_of, read_reply
 from tracker_raft.client.calls.pages import pages
 from tracker_raft.client.features import if_supported
-from tracker_raft.client.references import Reference, placed_reference
+from tracker_raft.client.references import Reference, reference_of
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.fleet.client.results import Release, Switches, SwitchFailure, Turn
 from tracker_raft.fleet.protocol.agents import MESSAGE_BYTES_MAX
 from tracker_raft.fleet.protocol.presence import NO_WORKERS, ServerReport
 from tracker_raft.fleet.protocol.releases import ReleaseState
 from tracker_raft.fleet.protocol.turns import SwitchState, TurnStep, turns_too_early
+from tracker_raft.origins.protocol.placed_repos import placed_name
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.records import PUBLISHED_MS_MAX
 from tracker_raft.support.arguments import (
@@ -112,7 +113,7 @@ class TurnCalls:
         Example:
             >>> hosts = client.retry_rollout("models/a@stable")
         """
-        name = placed_reference(name)
+        name = placed_name(reference_of(name))
         operation = commands.RetryRollout(name)
         with if_supported():
             reply = self.call(operation, deadline_s=deadline_s)

@@ -11,7 +11,7 @@ from functools import partial
 from typing import Any, Final
 
 from tracker_raft.client.calls.decode import read_reply
-from tracker_raft.client.references import Reference, placed_reference
+from tracker_raft.client.references import Reference, reference_of
 from tracker_raft.client.transport.deadline import Clock, Deadline
 from tracker_raft.client.transport.outages import Trouble, are_reported
 from tracker_raft.errors import NotFound, NoTracker, OutcomeUnknown, P2PError, Unavailable
@@ -21,7 +21,7 @@ from tracker_raft.fleet.client.results import Release, Rollout
 from tracker_raft.fleet.client.rollout_pages import FEW_HOSTS, RolloutPages
 from tracker_raft.fleet.client.rollout_wait import RolloutFailed, Wait, WaitFailure, heir
 from tracker_raft.fleet.protocol.releases import ReadReleases
-from tracker_raft.origins.protocol.placed_repos import repo_url
+from tracker_raft.origins.protocol.placed_repos import placed_name, repo_url
 from tracker_raft.protocol.fields import VERSION_MAX, check_int, split_reference
 from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.arguments import (
@@ -101,7 +101,7 @@ def rollout_polls(
     deadline_s: Duration | None = None,
 ) -> Polls[Rollout]:
     """Do :meth:`WaitingCalls.wait_for_rollout`, but leave the pauses to the caller."""
-    name = placed_reference(name)
+    name = placed_name(reference_of(name))
     if version is not None:
         check_int("version", version, 1, VERSION_MAX)
     limit = None if deadline_s is None else Deadline(in_seconds(deadline_s), client._clock)
