@@ -13,9 +13,9 @@ from tests.sim.losses.steps import attempt, killed, listed, model, push, stored
 from tests.sim.losses.steps import fleet as fleet
 from tests.sim.losses.world import BROKEN
 from tracker_raft.errors import Conflict
-from tracker_raft.fleet.protocol.reasons import RULES, Pressure, Reason, Rule
 from tracker_raft.machine.names import backed_up
 from tracker_raft.protocol import commands
+from tracker_raft.protocol.reasons import RULES, Pressure, Reason, Rule
 from tracker_raft.versions import NEWEST
 
 

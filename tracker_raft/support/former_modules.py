@@ -77,13 +77,13 @@ SUCCESSORS: Final = {
         into="tracker_raft.fleet.machine.legacy",
     ),
     **_moved(
-        "attempts descent jobs lineage overdue reasons retreats",
+        "attempts jobs lineage overdue reasons retreats",
         out_of="tracker_raft.machine.names",
         into="tracker_raft.fleet.machine",
     ),
     **_moved(
         "agents assignment_changes copies failure_codes inherited jobs placements presence "
-        "reasons releases rollouts staging turns",
+        "releases rollouts staging turns",
         out_of="tracker_raft.protocol",
         into="tracker_raft.fleet.protocol",
     ),

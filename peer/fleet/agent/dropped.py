@@ -17,8 +17,8 @@ from tracker_raft.client import TrackerClient
 from tracker_raft.client.calls.decode import read_reply
 from tracker_raft.client.transport.outages import reporting_outages
 from tracker_raft.errors import NotFound, P2PError
-from tracker_raft.fleet.protocol.reasons import Pressure, Reason, standing
 from tracker_raft.protocol.commands import DROPPED_ASKED_MAX, ReadDropped
+from tracker_raft.protocol.reasons import Pressure, Reason, standing
 
 LOOK_S: Final = 4.0
 """The pause for each request of a look, while the store changes."""

@@ -29,8 +29,8 @@ from tracker_raft.client.calls.decode import read_reply
 from tracker_raft.errors import NotFound, P2PError
 from tracker_raft.fleet.client.staying import ASK_S, in_the_way, listed, way_to_make_room
 from tracker_raft.fleet.protocol.inherited import inherited_runs
-from tracker_raft.fleet.protocol.reasons import Reason
 from tracker_raft.protocol.commands import ContentId, FileRecord, ReadInherited
+from tracker_raft.protocol.reasons import Reason
 from tracker_raft.support.output.units import size
 
 FETCHES_MAX: Final = 64

@@ -21,8 +21,8 @@ from tracker_raft.errors import (
     NotFound,
 )
 from tracker_raft.fleet.client.staying import Staying, staying_on, worths_on
-from tracker_raft.fleet.protocol.reasons import Worth, in_order
 from tracker_raft.protocol.commands import AgentState, FileRecord
+from tracker_raft.protocol.reasons import Worth, in_order
 
 FORMER_S: Final = 2 * LEASE_S
 """How long the trackers may still count a store's copies under its former peer id too."""

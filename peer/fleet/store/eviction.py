@@ -13,7 +13,7 @@ from dataclasses import replace
 from heapq import nsmallest
 from typing import Final, NamedTuple
 
-from tracker_raft.fleet.protocol.reasons import Worth
+from tracker_raft.protocol.reasons import Worth
 from tracker_raft.support.structs import dataclass
 
 RECORD_INODES: Final = 2

@@ -35,7 +35,7 @@ from peer.fleet.store.refusal import NoRoom
 from peer.fleet.store.reserve import Reserve, reserve_of
 from peer.fleet.store.room import FOR_ROOM, Collected, Occasion, Room
 from tracker_raft.errors import LocalError, NotFound
-from tracker_raft.fleet.protocol.reasons import Pressure, Reason
+from tracker_raft.protocol.reasons import Pressure, Reason
 
 SYNC_BATCH: Final = 128
 """The number of contents that are synced together. Each takes a descriptor meanwhile."""

@@ -24,7 +24,7 @@ Pushes
   commit overtakes.
 * :mod:`.attempts` remembers the pushes that run or did not finish, and :mod:`.jobs` what those
   with a base have seen.
-* :mod:`.lineage` says which versions descend from which, and :mod:`.descent` encodes that.
+* :mod:`.lineage` says which versions descend from which.
 
 Retention
 ---------

@@ -28,11 +28,11 @@ from tracker_raft.errors import Conflict, LimitReached, NotFound, Outdated, Unsu
 from tracker_raft.fleet.machine import lineage, push_order
 from tracker_raft.fleet.machine.attempts import BASE_NAMES_MAX, NEWEST, Attempt, Step
 from tracker_raft.fleet.machine.copies.table import CopyTable
-from tracker_raft.fleet.machine.descent import Descent
 from tracker_raft.fleet.machine.jobs import Jobs
 from tracker_raft.fleet.machine.legacy import pushes9
 from tracker_raft.machine.names import record as naming
 from tracker_raft.machine.names.about import about_of
+from tracker_raft.machine.names.descent import Descent
 from tracker_raft.machine.names.record import VersionHistory
 from tracker_raft.machine.names.registry import Registry
 from tracker_raft.machine.part import TimedPart

@@ -1,6 +1,6 @@
 """Lists the trackers' reasons why a version stays, and why a host's copy of it stays. Pure.
 
-:mod:`tracker_raft.fleet.protocol.reasons` says what overrides each. Nothing here knows what wants a
+:mod:`tracker_raft.protocol.reasons` says what overrides each. Nothing here knows what wants a
 version gone.
 """
 
@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from tracker_raft.fleet.protocol.reasons import Reason
 from tracker_raft.machine.names.record import VersionHistory
+from tracker_raft.protocol.reasons import Reason
 
 Uses = Iterable[tuple[int, Reason]]
 """The numbers of the versions that rollouts and pushes use, each with how."""

@@ -7,7 +7,6 @@
   :mod:`.releases` lists what has become of the versions of a placed reference.
 * Reports: :mod:`.failure_codes` says why an agent has failed, and :mod:`.presence` whether the
   Python workers of a host are there.
-* Stored copies: :mod:`.reasons` has the table of what may be deleted, and :mod:`.inherited` says
-  which files need no new hashing.
+* Stored copies: :mod:`.inherited` says which files need no new hashing.
 * :mod:`.costs` estimates how long a tracker works on these operations.
 """

@@ -3,7 +3,8 @@
 * :mod:`.registry` is the table of names. Read it first.
 * :mod:`.record` packs the versions and tags of one name into bytes.
 * :mod:`.retention` remembers the dropped versions, and :mod:`.backed_up` those of the last backup.
-* :mod:`.about` has the time, the publisher and the metadata of a version.
+* :mod:`.about` has the time, the publisher and the metadata of a version, and :mod:`.descent`
+  encodes what a push adds to that.
 * :mod:`.name_index` keeps the names sorted, and :mod:`.content_index` finds those of a content.
 * :mod:`.publishing` runs adjacent publishes of an entry together.
 * :mod:`.history` keeps the newest changes for watches.

@@ -3,8 +3,8 @@
 A version stores them as one field, ``(wall_ms, publisher)`` or ``(wall_ms, publisher, meta)``.
 Versions from before cluster version 7 lack that field. ``wall_ms`` is from the leader's clock, and
 0 in a staged version. Clients get the time of the signature instead if there is one, because they
-can verify that. From cluster version 9 on, the number of its parent (:mod:`.lineage`) may follow,
-and from version 10 on its packed :mod:`.descent`.
+can verify that. From cluster version 9 on, the number of its parent may follow, and from version 10
+on its packed :mod:`.descent`.
 """
 
 from __future__ import annotations
@@ -12,8 +12,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from tracker_raft.fleet.machine.descent import Descent, check_descent, unpack_descent
 from tracker_raft.fleet.protocol.staging import STAGED_AT_MS
+from tracker_raft.machine.names.descent import Descent, check_descent, unpack_descent
 from tracker_raft.protocol.fields import LABEL_BYTES_MAX, VERSION_MAX, check_int, check_text
 from tracker_raft.protocol.meta import (
     NO_META,

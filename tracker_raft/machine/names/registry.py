@@ -37,12 +37,10 @@ from tracker_raft.config import MachineLimits
 from tracker_raft.errors import BadRequest, Conflict, LimitReached, NotFound
 from tracker_raft.fleet.machine import lineage
 from tracker_raft.fleet.machine.attempts import Attempts
-from tracker_raft.fleet.machine.descent import Descent
 from tracker_raft.fleet.machine.legacy import pushes9
 from tracker_raft.fleet.machine.overdue import Overdue
 from tracker_raft.fleet.machine.reasons import Uses, version_reasons
 from tracker_raft.fleet.machine.retreats import Retreats
-from tracker_raft.fleet.protocol.reasons import Pressure, Reason, standing
 from tracker_raft.machine.access.accounts import Account, AccountTable
 from tracker_raft.machine.access.namespaces import View
 from tracker_raft.machine.legacy import retention7
@@ -52,6 +50,7 @@ from tracker_raft.machine.names.about import to_wire as about_to_wire
 from tracker_raft.machine.names.backed_up import BackedUp
 from tracker_raft.machine.names.checks import check_files
 from tracker_raft.machine.names.content_index import ContentIndex
+from tracker_raft.machine.names.descent import Descent
 from tracker_raft.machine.names.history import ChangeHistory
 from tracker_raft.machine.names.name_index import NameIndex
 from tracker_raft.machine.names.record import (
@@ -87,6 +86,7 @@ from tracker_raft.protocol.commands import (
     split_version,
 )
 from tracker_raft.protocol.name_patterns import NamePattern
+from tracker_raft.protocol.reasons import Pressure, Reason, standing
 from tracker_raft.protocol.records import TAGS_MAX
 from tracker_raft.protocol.signatures import are_for_first_versions, time_of
 from tracker_raft.versions import Features

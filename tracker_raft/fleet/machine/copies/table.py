@@ -34,12 +34,12 @@ from tracker_raft.fleet.machine.legacy.copies4 import LegacyRules
 from tracker_raft.fleet.machine.legacy.eviction8 import Eviction8
 from tracker_raft.fleet.machine.legacy.eviction9 import Eviction9
 from tracker_raft.fleet.protocol import copies as ops
-from tracker_raft.fleet.protocol.reasons import in_order
 from tracker_raft.machine.access.namespaces import NamespaceTable, View
 from tracker_raft.machine.names.registry import Registry
 from tracker_raft.machine.snapshot.digest import Digest
 from tracker_raft.machine.snapshot.table import Table
 from tracker_raft.machine.swarm.swarm_table import SwarmTable
+from tracker_raft.protocol.reasons import in_order
 from tracker_raft.versions import Features
 
 KEPT_MAX: Final = 100_000

@@ -49,7 +49,6 @@ from tracker_raft.fleet.machine.rollouts.rows import (
 from tracker_raft.fleet.machine.rollouts.stored import StoredRows
 from tracker_raft.fleet.protocol.agents import FetchState
 from tracker_raft.fleet.protocol.failure_codes import FailureCode, is_caused_by
-from tracker_raft.fleet.protocol.reasons import Reason
 from tracker_raft.fleet.protocol.releases import ReleaseState
 from tracker_raft.fleet.protocol.rollouts import ReportRunning, SkipHost
 from tracker_raft.fleet.protocol.turns import ReportTurn, TurnStep
@@ -60,6 +59,7 @@ from tracker_raft.machine.snapshot.digest import Digest
 from tracker_raft.machine.snapshot.table import Table
 from tracker_raft.protocol.access import Actor
 from tracker_raft.protocol.meta import meta_text
+from tracker_raft.protocol.reasons import Reason
 from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.output.units import first_few
 from tracker_raft.versions import Features

@@ -12,11 +12,11 @@ from tracker_raft.config import MachineLimits
 from tracker_raft.fleet.machine.copies import conditions, eligibility
 from tracker_raft.fleet.machine.copies import table as copies
 from tracker_raft.fleet.machine.copies.servers import Servers
-from tracker_raft.fleet.protocol.reasons import Reason
 from tracker_raft.machine import TrackerMachine
 from tracker_raft.machine.snapshot.digest import Digest
 from tracker_raft.machine.tables import Tables
 from tracker_raft.protocol import commands as ops
+from tracker_raft.protocol.reasons import Reason
 
 
 @pytest.fixture

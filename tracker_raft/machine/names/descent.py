@@ -1,6 +1,7 @@
 """What a version records about its place in the histories of references. Pure.
 
-This module encodes it, from cluster version 10 on. :mod:`.lineage` has the rules.
+This module encodes it, from cluster version 10 on. Only pushes fill it in, and
+:mod:`tracker_raft.fleet.machine.lineage` has their rules.
 """
 
 from __future__ import annotations
