@@ -22,7 +22,10 @@ from tracker_raft.versions import Feature, Features
 
 pytestmark = pytest.mark.full
 
-SOURCES = sorted(Path(machine.__file__).parent.rglob("*.py"))
+PACKAGE = Path(machine.__file__).parent.parent
+SOURCES = sorted(
+    path for part in ("", "fleet", "origins") for path in (PACKAGE / part / "machine").rglob("*.py")
+)
 FEATURES = {name: one for name, one in vars(Features).items() if isinstance(one, Feature)}
 
 

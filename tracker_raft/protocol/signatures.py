@@ -33,6 +33,9 @@ import msgpack
 from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.fields import brief
 
+STAGED_AT_MS: Final = 1
+"""The time in the signature of a staged version. A host refuses a name whose newest version is
+signed earlier than one that it has seen, so a version that may never appear must be the oldest."""
 SIGNED: Final = b"p2p-cluster signed 1\0"
 """The prefix of the bytes that a publisher signs. The hashes of the statements follow it."""
 PUBLICATION: Final = "p2p-cluster publication 1"

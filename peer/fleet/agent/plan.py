@@ -34,9 +34,8 @@ from peer.fleet.agent.reports import failure_report, progress_report
 from peer.progress import Progress
 from tracker_raft.fleet.protocol.agents import WORKS, AgentReport, FetchState
 from tracker_raft.fleet.protocol.failure_codes import FailureCode
-from tracker_raft.fleet.protocol.staging import STAGED_AT_MS
 from tracker_raft.protocol.records import FileRecord
-from tracker_raft.protocol.signatures import time_of
+from tracker_raft.protocol.signatures import STAGED_AT_MS, time_of
 from tracker_raft.support.backoff import backoff_s
 from tracker_raft.support.lateness import BEAT_S
 from tracker_raft.support.structs import dataclass

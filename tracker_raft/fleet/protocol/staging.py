@@ -30,7 +30,7 @@ from tracker_raft.protocol.meta import check_meta_text
 from tracker_raft.protocol.operation import AuditRows, Operation, Reply, read, write
 from tracker_raft.protocol.retention import OWN_KEPT_MAX
 from tracker_raft.protocol.roles import PUBLISHER
-from tracker_raft.protocol.signatures import check_signature, time_of
+from tracker_raft.protocol.signatures import STAGED_AT_MS, check_signature, time_of
 
 SPARED_MAX: Final = 64
 """The most provisional versions that one commit can name."""
@@ -39,9 +39,6 @@ PUSH_TAGS_MAX: Final = 64
 STAGE_LEASE_MS: Final = 30_000
 STAGE_LEASE_MIN_MS: Final = 1_000
 STAGE_LEASE_MAX_MS: Final = 600_000
-STAGED_AT_MS: Final = 1
-"""The time in the signature of a staged version. A host refuses a name whose newest version is
-signed earlier than one that it has seen, so a version that may never appear must be the oldest."""
 
 
 def _check_tags(tags: object) -> None:

@@ -22,7 +22,6 @@ from typing import Any, Final, NamedTuple
 import msgpack
 
 from tracker_raft.config import MachineLimits
-from tracker_raft.fleet.protocol.agents import LABELS_CHARS_MAX
 from tracker_raft.machine.part import StatePart
 from tracker_raft.machine.snapshot import row_checks
 from tracker_raft.machine.snapshot.digest import Digest
@@ -35,6 +34,7 @@ from tracker_raft.protocol.commands import (
     Publish,
 )
 from tracker_raft.protocol.fields import LABEL_BYTES_MAX, NAME_BYTES_MAX, check_text
+from tracker_raft.support.labels import LABELS_CHARS_MAX
 
 RUN_MAX: Final = 128
 PAGE_ROWS: Final = 512

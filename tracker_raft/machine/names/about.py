@@ -12,7 +12,6 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from tracker_raft.fleet.protocol.staging import STAGED_AT_MS
 from tracker_raft.machine.names.descent import Descent, check_descent, unpack_descent
 from tracker_raft.protocol.fields import LABEL_BYTES_MAX, VERSION_MAX, check_int, check_text
 from tracker_raft.protocol.meta import (
@@ -22,7 +21,7 @@ from tracker_raft.protocol.meta import (
     meta_of_text,
 )
 from tracker_raft.protocol.records import PUBLISHED_MS_MAX
-from tracker_raft.protocol.signatures import time_of
+from tracker_raft.protocol.signatures import STAGED_AT_MS, time_of
 
 About = Sequence[Any]
 

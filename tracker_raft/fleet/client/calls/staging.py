@@ -19,7 +19,6 @@ from tracker_raft.protocol import commands
 from tracker_raft.protocol.commands import (
     INTEGER_MAX,
     STAGE_LEASE_MS,
-    STAGED_AT_MS,
     VERSION_MAX,
     FileRecord,
     Operation,
@@ -27,6 +26,7 @@ from tracker_raft.protocol.commands import (
     content_bytes,
 )
 from tracker_raft.protocol.meta import NO_META, Meta, checked_meta, meta_text
+from tracker_raft.protocol.signatures import STAGED_AT_MS
 from tracker_raft.support.arguments import (
     Duration,
     Selector,
