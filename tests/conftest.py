@@ -37,7 +37,7 @@ os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
 os.environ["P2P_NODE_ELECTION_TIMEOUT"] = "2000"  # ms: old releases take no unit
 
 # A failed assertion in a driver shows its values, as one in a test does.
-DRIVERS = {path.stem for path in Path(__file__).with_name("drivers").glob("*.py")}
+DRIVERS = {path.stem for path in Path(__file__).with_name("drivers").glob("[a-z]*")}
 pytest.register_assert_rewrite(*DRIVERS - sys.modules.keys())
 
 CHAOS_SEED = 1

@@ -9,6 +9,7 @@ import click
 
 ROOT = Path(__file__).resolve().parent.parent
 UNIT, INTEGRATION = Path("tests/unit"), Path("tests/integration")
+DRIVERS = Path("tests/drivers")
 IMPORTERS_MAX = 10
 """A module that more integration tests import is their tool, and not their subject."""
 PACKAGES = ("tracker_raft", "peer", "bench")
@@ -41,8 +42,8 @@ def affected_by(changed, sources):
         return {Path("tests/test_docs.py")}
     if changed.name == "conftest.py":
         return below(UNIT if changed.parent == UNIT.parent else changed.parent, sources)
-    if changed.parent == Path("tests/drivers"):
-        return importers(changed.stem, sources)
+    if DRIVERS in changed.parents:
+        return importers(dotted(changed.relative_to(DRIVERS)), sources)
     if changed.parts[0] in PACKAGES:
         return of_module(changed, sources)
     return {changed} & sources.keys()
@@ -51,12 +52,15 @@ def affected_by(changed, sources):
 def of_module(changed, sources):
     """Return the tests of a module's package, and those that import the module. The tests of a
     top-level package count for its subpackages only if these have no others."""
-    module = ".".join(changed.with_suffix("").parts).removesuffix(".__init__")
     packages = changed.parents[:-2] or [changed.parent]
-    importing = importers(module, sources)
+    importing = importers(dotted(changed), sources)
     unit = mirrored(UNIT, packages, sources) or below(UNIT, importing)
     integration = mirrored(INTEGRATION, packages, sources) | below(INTEGRATION, importing)
     return unit | integration or mirrored(INTEGRATION, changed.parts[:1], sources)
+
+
+def dotted(path):
+    return ".".join(path.with_suffix("").parts).removesuffix(".__init__")
 
 
 def mirrored(top, packages, sources):

@@ -16,7 +16,7 @@ PAGE = """
 - **Three.** A folder has its tests. (`tests/unit/raft`)
 - **Four.** This is not promised.
 """
-NIGHTLY = "tests/sim/test_nightly_jobs.py::"
+NIGHTLY = "tests/sim/fleet/losses/test_nightly_jobs.py::"
 
 
 def item(nodeid, *marks):
@@ -40,13 +40,18 @@ def test_the_page_gives_the_tests_of_each_promise_in_order():
         (f"{NIGHTLY}test_a_job_finishes_the_undo_of_a_killed_job[d-d--1]", True),
         (f"{NIGHTLY}test_a_job_finishes_the_undo_of_a_killed_push_without_a_base", False),
         (f"{NIGHTLY}test_the_next_good_run_needs_no_operator[3-14]", False),
-        ("tests/sim/test_fleet.py::test_a_story[a_lost_host_is_replaced]", True),
-        ("tests/sim/test_fleet.py::test_a_story[another]", False),
-        ("tests/chaos/test_agent_nemeses.py::test_a_push_goes_past_a_sick_agent[a]", False),
+        ("tests/sim/fleet/test_fleet.py::test_a_story[a_lost_host_is_replaced]", True),
+        ("tests/sim/fleet/test_fleet.py::test_a_story[another]", False),
+        ("tests/chaos/fleet/test_agent_nemeses.py::test_a_push_goes_past_a_sick_agent[a]", False),
         ("tests/chaos/test_nemeses.py::test_any", True),
-        ("tests/compat/test_fleet_upgrade.py::test_bases_open_whole", False),
+        ("tests/compat/fleet/test_fleet_upgrade.py::test_bases_open_whole", False),
         ("tests/compat/test_stored_data.py::test_lists_of_publishers_open_whole", True),
+        ("tests/compat/test_stored_data.py::test_bindings_paths_pins_open_whole", False),
+        ("tests/integration/peer/origins/test_any.py::test_any", False),
+        ("tests/system/gateways/test_any.py::test_any", False),
+        ("tests/chaos/test_nemeses.py::test_any[a/fleet/b]", True),
         (each_run.KILL_TRACKERS[0], True),
+        (f"{each_run.GUARD_THE_LIBRARY[0]}::test_any", True),
     ],
 )
 def test_only_what_no_run_needs_may_wait(nodeid, is_needed):
@@ -59,7 +64,9 @@ def test_the_plain_run_and_the_tests_of_the_library_stay_whole():
     assert not each_run.waits_for_all(item("tests/system/test_backup.py::test_long", "full"))
 
 
-@pytest.mark.parametrize("start", [*each_run.FLEET, *each_run.KILL_TRACKERS])
+@pytest.mark.parametrize(
+    "start", [*each_run.IN_SHARED_FILES, *each_run.KILL_TRACKERS, *each_run.GUARD_THE_LIBRARY]
+)
 def test_each_listed_test_exists(start):
     path, _, name = start.partition("::")
     found = [*ROOT.glob(f"{path}*")]

@@ -8,7 +8,7 @@ import quick
 SOURCES = {
     Path("tests/unit/peer/fleet/store/test_room.py"): "from store_driver import fill\n",
     Path("tests/unit/peer/fleet/agent/test_plan.py"): "from peer.limits import PeerLimits\n",
-    Path("tests/unit/tracker_raft/node/test_node.py"): "",
+    Path("tests/unit/tracker_raft/node/test_node.py"): "from fleet.core_host import Host\n",
     Path("tests/integration/peer/test_api.py"): "",
     Path(
         "tests/integration/peer/fleet/agent/test_agent.py"
@@ -32,6 +32,7 @@ SOURCES = {
         ("tests/integration/peer/test_api.py", {"test_api"}),
         ("tests/integration/peer/conftest.py", {"test_api", "test_agent"}),
         ("tests/drivers/store_driver.py", {"test_room"}),
+        ("tests/drivers/fleet/core_host.py", {"test_node"}),
         ("tests/unit/peer/fleet/agent/test_plan.py", {"test_plan"}),
         ("tests/unit/peer/fleet/agent/test_deleted.py", set()),
         ("tests/conftest.py", {"test_room", "test_plan", "test_node"}),

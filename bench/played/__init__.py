@@ -10,5 +10,6 @@ The measuring side: :mod:`trackers` runs the trackers under :mod:`probe`, whose 
 reads. :mod:`keys` enrols the hosts. :mod:`phases` leads a fleet through a run, :mod:`figures` is
 what a phase has cost, and :mod:`command` prints that.
 
-``tests/system/test_played_hosts.py`` compares a played host's requests with those of a real agent.
+``tests/system/fleet/test_played_hosts.py`` compares a played host's requests with those of a real
+agent.
 """

@@ -11,8 +11,8 @@ from dataclasses import replace
 
 import pytest
 import urllib3
-from origin_server import OriginServer
-from registries import ARCHITECTURE, Registry
+from origins.origin_server import OriginServer
+from origins.registries import ARCHITECTURE, Registry
 from releases import LIMIT_S, ROOT, Release
 from text_files import texts_in, write
 from waiting import succeeding

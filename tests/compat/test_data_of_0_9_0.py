@@ -12,7 +12,7 @@ from random import Random
 import msgpack
 import pytest
 from odd_volumes import mounted
-from origin_server import OriginServer
+from origins.origin_server import OriginServer
 from releases import RELEASES, ROOT, Release
 from text_files import texts_in, write
 from waiting import bytes_at, succeeding, wait_until

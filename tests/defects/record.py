@@ -1129,7 +1129,7 @@ RECORD: dict[str, dict[str, Defect]] = {
             TRIAL,
             ByTest(
                 never(bare_name, "require_kept"),
-                "sim/test_nightly_jobs.py::test_the_bare_name_is_guarded_until_the_commit",
+                "sim/fleet/losses/test_nightly_jobs.py::test_the_bare_name_is_guarded_until_the_commit",
                 "Conflict",
             ),
         ),
@@ -1139,7 +1139,7 @@ RECORD: dict[str, dict[str, Defect]] = {
             TRIAL,
             ByTest(
                 instead(suspects, "may_take_out", lambda *_: True),
-                "sim/test_nightly_jobs.py::test_no_job_guesses_between_two_changes"
+                "sim/fleet/losses/test_nightly_jobs.py::test_no_job_guesses_between_two_changes"
                 "[correction-first1-second1]",
                 "it has guessed",
             ),
@@ -1150,7 +1150,7 @@ RECORD: dict[str, dict[str, Defect]] = {
             TRIAL,
             ByTest(
                 instead(trial, "_soak_of", lambda *_: 1.0),
-                "sim/test_workers.py::test_a_host_that_a_release_has_emptied_stays_counted[start]",
+                "sim/fleet/losses/test_workers.py::test_a_host_that_a_release_has_emptied_stays_counted[start]",
                 "reached too many",
             ),
         ),

@@ -1,7 +1,8 @@
 """Decides which tests each run has, and which wait for ``.ci/run --all``.
 
 The fleet, the mirrors and the deployment files are finished, and get only fixes. So their ``full``
-tests count as ``extended``, except those that each run needs.
+tests count as ``extended``, except those that each run needs. A test's folder says whether it is
+one of them.
 """
 
 import re
@@ -10,62 +11,27 @@ from pathlib import Path
 
 from further_cases import has_case_in_each_run
 
-FLEET = (
-    "tests/chaos/test_agent_nemeses.py",
+OTHER_PARTS = {"fleet", "origins", "gateways"}
+"""A test below a folder with one of these names is the fleet's, as far as runs are concerned."""
+IN_SHARED_FILES = (
     "tests/compat/test_data_of_0_6_0.py::test_a_name_stays_bound",
     "tests/compat/test_data_of_0_6_0.py::test_metadata_and_the_history",
     "tests/compat/test_data_of_0_6_0.py::test_pulled_and_placed_images",
-    "tests/compat/test_data_of_0_7_0.py",
-    "tests/compat/test_data_of_0_8_0.py",
-    "tests/compat/test_failures_across_releases.py",
-    "tests/compat/test_fleet_upgrade.py",
-    "tests/compat/test_mixed_push.py",
     "tests/compat/test_mixed_swarms.py::test_agents_take",
-    "tests/compat/test_rollouts.py",
     "tests/compat/test_stored_data.py::test_bindings_paths_pins",
-    "tests/integration/peer/fleet/agent/",
-    "tests/integration/peer/fleet/following/test_helpers.py",
-    "tests/integration/peer/fleet/following/test_loading.py",
-    "tests/integration/peer/gateways/",
-    "tests/integration/peer/fleet/store/",
-    "tests/integration/peer/origins/",
-    "tests/integration/tracker_raft/fleet/kubernetes/",
-    "tests/interop/test_golden_deletions.py",
-    "tests/property/test_rollout_histories.py",
-    "tests/sim/test_data_sets.py",
-    "tests/sim/test_fleet",
-    "tests/sim/test_losses.py",
-    "tests/sim/test_nightly_jobs.py",
-    "tests/sim/test_room.py",
-    "tests/sim/test_shell_servers.py",
-    "tests/sim/test_workers.py",
-    "tests/system/test_agent",
-    "tests/system/test_alerts.py",
-    "tests/system/test_chart",
-    "tests/system/test_fix_on_a_small_store.py",
-    "tests/system/test_fleet_page.py",
-    "tests/system/test_growing_data_sets.py",
-    "tests/system/test_hosts_without_servers.py",
-    "tests/system/test_hub_clients.py",
-    "tests/system/test_image_clients.py",
-    "tests/system/test_kubernetes.py",
-    "tests/system/test_played_hosts.py",
-    "tests/system/test_push",
-    "tests/system/test_reload_scripts.py",
-    "tests/system/test_s3_clients.py",
-    "tests/system/test_scans_of_real_readers.py",
-    "tests/system/test_web_servers.py",
-    "tests/system/test_workers_without_handlers.py",
-    "tests/unit/peer/fleet/agent/",
-    "tests/unit/peer/fleet/store/",
-    "tests/unit/tracker_raft/fleet/machine/",
 )
-"""The beginnings of the ids of those tests."""
+"""The beginnings of the ids of the fleet's tests in files that also test the library."""
 KILL_TRACKERS = (
-    "tests/system/test_growing_data_sets.py::test_sixteen_jobs_succeed_while_the_leader_is_killed",
-    "tests/system/test_hub_clients.py::test_a_killed_leader_fails_no_download",
+    "tests/system/fleet/test_growing_data_sets.py::test_sixteen_jobs_succeed_while_the_leader",
+    "tests/system/gateways/test_hub_clients.py::test_a_killed_leader_fails_no_download",
 )
-"""The tests among them that kill trackers under load."""
+"""The fleet's tests that kill trackers under load. Each run needs them."""
+GUARD_THE_LIBRARY = (
+    "tests/integration/peer/fleet/fetching/test_without_trackers.py",
+    "tests/interop/fleet/test_golden_copies.py",
+    "tests/interop/fleet/test_golden_turns.py",
+)
+"""Each run needs these too: a fetch works without trackers, and every tracker replays old logs."""
 EVERY_CASE = "tests/chaos/", "tests/compat/test_data_of_"
 _LINK = re.compile(r"\[`(\S+)`\]\(\.\./(tests/\S+\.py)\)|`(tests/[\w/.]+)`")
 
@@ -100,10 +66,16 @@ def _is_first_of_a_promise(item):
     )
 
 
+def _is_of_the_fleet(item):
+    folders = item.nodeid.partition("::")[0].split("/")[:-1]
+    return not OTHER_PARTS.isdisjoint(folders) or item.nodeid.startswith(IN_SHARED_FILES)
+
+
 def is_needed(item):
     """Whether each run needs this test, or another case of it."""
-    if item.nodeid.startswith(FLEET):
-        return item.nodeid.startswith(KILL_TRACKERS) or _is_first_of_a_promise(item)
+    if _is_of_the_fleet(item):
+        is_listed = item.nodeid.startswith((*KILL_TRACKERS, *GUARD_THE_LIBRARY))
+        return is_listed or _is_first_of_a_promise(item)
     return item.nodeid.startswith((*EVERY_CASE, *_promised()[1])) or "open_whole" in item.name
 
 
@@ -118,4 +90,4 @@ def waits_for_all(item):
     """Whether this is a full test of the fleet that only ``.ci/run --all`` runs."""
     marks = {mark.name for mark in item.iter_markers()}
     is_full = "full" in marks and "extended" not in marks
-    return is_full and item.nodeid.startswith(FLEET) and not is_needed(item)
+    return is_full and _is_of_the_fleet(item) and not is_needed(item)

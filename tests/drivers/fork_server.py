@@ -92,7 +92,7 @@ def program_of(words):
     first, second, *_ = *(rest := words[1 + is_safe :]), "", ""
     if first == "-m" and (second in MODULES or (DRIVERS / f"{second}.py").is_file()):
         return None if is_safe else ".", second, rest[1:]
-    if first.endswith(".py") and (Path(first).parent == DRIVERS or first == REGISTRY_SCRIPT):
+    if first.endswith(".py") and (DRIVERS in Path(first).parents or first == REGISTRY_SCRIPT):
         return None if is_safe else str(Path(first).parent), "", rest
     return None
 

@@ -11,12 +11,12 @@ from itertools import combinations
 from pathlib import Path
 from unittest.mock import patch
 
-import deletion_logs
 import msgpack
-from copy_logs import random_log
-from deletion_logs import NAME, PEERS, SIZE, STABLE, FleetLog
+from fleet import deletion_logs
+from fleet.copy_logs import random_log
+from fleet.deletion_logs import NAME, PEERS, SIZE, STABLE, FleetLog
+from fleet.rollout_logs import RolloutLog
 from machine_driver import Driver, content
-from rollout_logs import RolloutLog
 from version_stories import RISES, STORIES, signed
 
 from tracker_raft.machine import TrackerMachine

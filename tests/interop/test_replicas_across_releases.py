@@ -8,8 +8,8 @@ from pathlib import Path
 from unittest.mock import patch
 
 import pytest
+from fleet.rollout_logs import RolloutLog
 from releases import RELEASES, ROOT, Release
-from rollout_logs import RolloutLog
 from version_logs import SHORT, JobLog, ServerLog, UndoLog, copies, rising
 
 from tracker_raft.errors import BadRequest, Unsupported

@@ -207,7 +207,7 @@ def draw_rare_read(random: Random, client: str, name: str) -> Operation:
     return (*[drawn] * 4, *copies, *push)[content_of(name)[0] % 8]
 
 
-_OF_JOBS = "tests.sim.losses runs real jobs, with a second replica"
+_OF_JOBS = "tests.sim.fleet.losses runs real jobs, with a second replica"
 _BY_ITSELF = "a tracker answers it by itself, in :mod:`tracker_raft.server`, which is not simulated"
 _OF_STORES = "it needs an agent with a store: :mod:`tests.sim.fleet`"
 NOT_DRAWN: dict[type[Operation], str] = {

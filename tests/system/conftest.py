@@ -12,9 +12,9 @@ from pathlib import Path
 
 import pytest
 from click.testing import CliRunner
+from fleet.patient_agents import patient_agents  # noqa: F401 a fixture
 from machines import install_stand_in, network
 from page_reader import PEOPLE, ROOT_HOME, PageReader, sections
-from patient_agents import patient_agents  # noqa: F401 a fixture
 from patient_status import patient_status  # noqa: F401 a fixture
 from processes import processes_naming
 from waiting import LIMIT_S

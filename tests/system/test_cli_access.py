@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 from advice import advised, follow, typed
-from agent_world import socket_directory
+from fleet.agent_world import socket_directory
 from founded_cluster import Command
 from founded_cluster import founded as founded
 from joining_driver import Host, aged, free_addresses

@@ -5,7 +5,7 @@ These tests stay in the plain run, however long they take.
 
 import pytest
 from advice import typed
-from origin_server import OriginServer
+from origins.origin_server import OriginServer
 
 import peer
 from tracker_raft import NotFound, TrackerClient

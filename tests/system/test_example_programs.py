@@ -8,7 +8,7 @@ from importlib.util import find_spec
 from pathlib import Path
 
 import pytest
-from agent_world import socket_directory
+from fleet.agent_world import socket_directory
 
 ROOT = Path(__file__).parents[2]
 EXAMPLES = ROOT / "examples"

@@ -11,7 +11,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from agent_world import socket_directory
+from fleet.agent_world import socket_directory
 from ports import free_pair
 from processes import python
 from waiting import LIMIT_S, wait_until

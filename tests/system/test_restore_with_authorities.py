@@ -8,7 +8,7 @@ import subprocess
 from contextlib import ExitStack, contextmanager
 
 import pytest
-from agent_world import socket_directory
+from fleet.agent_world import socket_directory
 from peer_limits import command_line
 from waiting import LIMIT_S, wait_until
 

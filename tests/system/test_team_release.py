@@ -7,7 +7,7 @@ import subprocess
 from contextlib import ExitStack, contextmanager
 
 import pytest
-from agent_world import socket_directory
+from fleet.agent_world import socket_directory
 from founded_cluster import founded  # noqa: F401
 from peer_limits import command_line
 from waiting import wait_until

@@ -16,7 +16,7 @@ from tracker_raft.versions import NEWEST
 pytestmark = [pytest.mark.full, pytest.mark.seconds(20)]
 
 RELEASED, RELEASED_VERSION = "81779abf", 8
-SCRIPT = Path(__file__).with_name("registry_script.py")
+SCRIPT = Path(__file__).parents[1] / "registry_script.py"
 AGENT = "agent", "--store", "store"
 SERVICE = """
 import json, sys, peer

@@ -14,7 +14,7 @@ from tracker_raft.versions import NEWEST
 pytestmark = [pytest.mark.full, pytest.mark.seconds(20)]
 
 RELEASED, RELEASED_VERSION = "00919029", 5
-SCRIPT = Path(__file__).with_name("registry_script.py")
+SCRIPT = Path(__file__).parents[1] / "registry_script.py"
 HOSTS, TAGGED = ("a", "b"), "m@stable"
 WAIT = ("--wait", "--timeout", "60s")
 COMMAND = """

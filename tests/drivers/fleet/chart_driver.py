@@ -8,7 +8,8 @@ import subprocess
 
 import pytest
 import yaml
-from pods import ROOT
+
+from fleet.pods import ROOT
 
 pytestmark = [
     pytest.mark.extended,

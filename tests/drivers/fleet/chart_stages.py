@@ -3,7 +3,8 @@
 import uuid
 
 import pytest
-from installation import Installation
+
+from fleet.installation import Installation
 
 
 @pytest.fixture

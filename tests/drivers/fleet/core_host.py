@@ -1,11 +1,11 @@
 """The core of an agent on a virtual clock, with the real state machine and a faulty disk."""
 
-from content_store_driver import random_file
-from faulty_disk import FaultyDisk
 from machine_client import MachineClient
 from store_driver import fill, store_for
 from virtual_runner import VirtualRunner
 
+from fleet.content_store_driver import random_file
+from fleet.faulty_disk import FaultyDisk
 from peer.content.manifest import content_id
 from peer.fleet.agent.core import AgentCore
 from peer.fleet.agent.paths import PlacedPaths

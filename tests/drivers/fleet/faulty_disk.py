@@ -17,8 +17,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from durable_tree import DurableTree
-
+from fleet.durable_tree import DurableTree
 from peer.fleet.store.disk import BESIDE, Disk
 
 TAKE_SPACE = frozenset({"create", "overwrite", "append", "copy", "link", "symlink", "mkdir"})

@@ -8,11 +8,12 @@ import uuid
 from contextlib import contextmanager
 from pathlib import Path
 
-from real_cluster import SCRIPT, image_of, is_ready
 from waiting import succeeding
 
+from fleet.real_cluster import SCRIPT, image_of, is_ready
+
 TRACKERS = ("p2p-tracker-0", "p2p-tracker-1", "p2p-tracker-2")
-WRITER = Path(__file__).parents[1] / "kubernetes/tag_writer.py"
+WRITER = Path(__file__).parents[2] / "system/fleet/kubernetes/tag_writer.py"
 WAIT_S = 240
 ASK = "from urllib.request import urlopen; print(urlopen('http://127.0.0.1:8000').read().decode())"
 

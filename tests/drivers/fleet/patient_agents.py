@@ -15,7 +15,7 @@ def patient_agents(monkeypatch: pytest.MonkeyPatch) -> None:
     """Also for the commands of ``Agents.run``."""
 
     def start(label, _module, words, directory, environment):
-        places = child_environment().get("PYTHONPATH"), str(Path(__file__).parent)
+        places = child_environment().get("PYTHONPATH"), str(Path(__file__).parents[1])
         environment = {**environment, "PYTHONPATH": os.pathsep.join(filter(None, places))}
         return CommandProcess(label, "peer_limits", words, directory, environment)
 

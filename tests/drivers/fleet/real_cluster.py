@@ -18,8 +18,8 @@ from pathlib import Path
 
 from waiting import succeeding
 
-ROOT = Path(__file__).resolve().parents[2]
-SCRIPT = ROOT / "tests/kubernetes/cluster.sh"
+ROOT = Path(__file__).resolve().parents[3]
+SCRIPT = ROOT / "tests/system/fleet/kubernetes/cluster.sh"
 REPOSITORY = "registry.example.com/p2p-cluster"
 NODES = ("node1", "node2", "node3")
 CONTROL = "10.99.0.1"

@@ -1,9 +1,9 @@
 """A model of a server whose versions an agent switches."""
 
 import pytest
-from core_host import Host
-from faulty_disk import PowerCut
 
+from fleet.core_host import Host
+from fleet.faulty_disk import PowerCut
 from tracker_raft.fleet.protocol.turns import ReportTurn, SwitchState
 from tracker_raft.versions import NEWEST
 

@@ -11,7 +11,7 @@ from urllib.parse import quote, unquote_plus, urlencode
 from xml.etree import ElementTree
 
 import pytest
-from agent_world import socket_directory
+from fleet.agent_world import socket_directory
 from machine_client import MachineClient
 from peer_limits import be_patient
 from peer_world import QUICK, small_pieces

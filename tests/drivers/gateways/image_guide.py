@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-PAGE = Path(__file__).resolve().parents[2] / "docs" / "images.md"
+PAGE = Path(__file__).resolve().parents[3] / "docs" / "images.md"
 
 
 def _first_block(heading: str) -> str:

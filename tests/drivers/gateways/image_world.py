@@ -4,10 +4,10 @@ import json
 from contextlib import ExitStack
 
 from machine_client import MachineClient
-from mirror_world import Host, World
+from origins.registries import Registry
 from peer_limits import be_patient
-from registries import Registry
 
+from gateways.mirror_world import Host, World
 from peer.gateways.oci import catalog
 from peer.gateways.oci.options import OciOptions
 from peer.origins import files, lingering, work

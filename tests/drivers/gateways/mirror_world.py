@@ -4,7 +4,7 @@ import threading
 from contextlib import ExitStack, contextmanager
 
 import urllib3
-from agent_world import socket_directory
+from fleet.agent_world import socket_directory
 from machine_client import MachineClient
 from peer_limits import be_patient
 from peer_world import QUICK

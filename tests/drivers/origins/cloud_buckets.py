@@ -5,8 +5,8 @@ from __future__ import annotations
 from contextlib import closing
 
 import pytest
-from storage_server import StorageServer
 
+from origins.storage_server import StorageServer
 from peer.origins.files import (
     describe_all,
     read_all,

@@ -10,11 +10,11 @@ from typing import Any
 
 import pytest
 from machine_client import MachineClient
-from origin_server import OriginServer
 from peer_limits import be_patient
 from peer_world import QUICK
 from waiting import LIMIT_S
 
+from origins.origin_server import OriginServer
 from peer import Fetched, Peer
 from peer.origins import draft, files, work
 from tracker_raft.config import MIB, MachineLimits

@@ -7,7 +7,6 @@ import threading
 from contextlib import asynccontextmanager, nullcontext
 
 import pytest
-from agent_world import running_agent, socket_directory
 from async_world import (
     DATA,
     async_client,
@@ -17,6 +16,7 @@ from async_world import (
     in_loop,
     until,
 )
+from fleet.agent_world import running_agent, socket_directory
 from peer_world import Gate, small_pieces
 from waiting import LIMIT_S
 

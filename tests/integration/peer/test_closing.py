@@ -8,8 +8,8 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 
 import pytest
-from agent_world import running_agent, socket_directory
 from async_world import calls_of, in_loop, until
+from fleet.agent_world import running_agent, socket_directory
 from machine_client import MachineClient
 from peer_world import QUICK, Gate, small_pieces
 from waiting import LIMIT_S, wait_until

@@ -12,9 +12,9 @@ from contextlib import suppress
 from unittest import mock
 
 import pytest
-from agent_world import running_agent, socket_directory
+from fleet.agent_world import running_agent, socket_directory
+from origins.registries import Registry
 from public_api import FUNCTIONS, METHODS, PACKAGES, parameters
-from registries import Registry
 
 import peer
 import tracker_raft

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import msgpack
 import pytest
-from copy_logs import random_log
+from fleet.copy_logs import random_log
 from machine_driver import Driver
 
 GOLDEN = Path(__file__).with_name("golden_copies.json")

@@ -9,13 +9,13 @@ from functools import partial
 from hashlib import sha256
 from pathlib import Path
 
-import deletion_logs as logs
 import msgpack
 import pytest
-from copy_logs import random_log
+from fleet import deletion_logs as logs
+from fleet.copy_logs import random_log
+from fleet.rollout_logs import RolloutLog
 from further_cases import extended
 from machine_driver import Driver
-from rollout_logs import RolloutLog
 
 from tracker_raft.versions import SOFTWARE
 

@@ -9,7 +9,7 @@ The hashes are this file's output, run as a script on the code of such a commit 
 import sys
 
 import pytest
-from rollout_logs import RolloutLog
+from fleet.rollout_logs import RolloutLog
 
 GOLDEN_6 = {
     0: "4a53728222211840658fb9460d04861f",

@@ -10,9 +10,9 @@ from pathlib import Path
 from random import Random
 
 import pytest
-import rollout_logs
+from fleet import rollout_logs
+from fleet.rollout_logs import RolloutLog, assignments, reads
 from further_cases import extended
-from rollout_logs import RolloutLog, assignments, reads
 
 from tracker_raft.fleet.machine.copies import many, offers
 from tracker_raft.fleet.machine.rollouts import slices
@@ -152,7 +152,7 @@ def test_slices_offer_no_other_turns_and_end_where_one_entry_would(seed):
 def test_the_hash_seed_of_the_process_changes_nothing():
     def trace(hash_seed):
         env = os.environ | {"PYTHONHASHSEED": hash_seed}
-        env["PYTHONPATH"] = str(Path(rollout_logs.__file__).parent)
+        env["PYTHONPATH"] = str(Path(rollout_logs.__file__).parents[1])
         return subprocess.check_output([sys.executable, __file__], env=env)
 
     assert trace("1") == trace("2") != b""

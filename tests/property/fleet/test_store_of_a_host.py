@@ -8,7 +8,7 @@ import tempfile
 from pathlib import Path
 
 import pytest
-from content_store_driver import check_store, put, stored_files
+from fleet.content_store_driver import check_store, put, stored_files
 from hypothesis import HealthCheck, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import Bundle, RuleBasedStateMachine, consumes, invariant, rule

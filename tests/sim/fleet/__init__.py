@@ -13,6 +13,8 @@
   :mod:`switch_runs` and :mod:`switch_mutants`. Their trackers are at cluster version 5.
 * :mod:`rollout_fleet`: the same hosts at the present version, with :mod:`rollout_checks`,
   :mod:`rollout_stories`, :mod:`rollout_runs` and :mod:`rollout_mutants`.
+* :mod:`losses`: searches for commands that lose data on such a fleet.
+* :mod:`model`: explores every state of a rollout, with a smaller world of its own.
 
 ``python -m tests.sim.fleet --help`` explores more, and replays a failure.
 """

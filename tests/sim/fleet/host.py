@@ -6,7 +6,7 @@ import errno
 import os
 from contextlib import suppress
 
-from faulty_disk import FaultyDisk, PowerCut
+from fleet.faulty_disk import FaultyDisk, PowerCut
 
 from peer.fleet.agent.core import AgentCore
 from peer.fleet.agent.guard import TrackerGuard

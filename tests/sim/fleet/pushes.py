@@ -10,7 +10,7 @@ from itertools import count
 from types import SimpleNamespace
 from unittest.mock import patch
 
-from faulty_disk import PowerCut
+from fleet.faulty_disk import PowerCut
 
 from peer.fleet.pushing import run
 from peer.fleet.pushing.request import PushRequest

@@ -7,7 +7,7 @@ import os
 from unittest.mock import patch
 
 from click.testing import CliRunner
-from faulty_disk import SYNC
+from fleet.faulty_disk import SYNC
 
 from peer.fleet.cli import store as store_commands
 from peer.fleet.store.local.versions import VersionPaths

@@ -9,7 +9,7 @@ from __future__ import annotations
 import math
 from contextlib import suppress
 
-from faulty_disk import PowerCut
+from fleet.faulty_disk import PowerCut
 from machine_driver import Driver
 
 from tests.sim.fleet.promises import Broken, Promise, require

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import threading
 
-from faulty_disk import PowerCut
+from fleet.faulty_disk import PowerCut
 
 from tests.sim.fleet.promises import Promise, require
 

@@ -8,7 +8,7 @@ import re
 import signal
 
 import pytest
-from agent_world import socket_directory
+from fleet.agent_world import socket_directory
 from peer_limits import command
 from waiting import wait_until
 

@@ -9,7 +9,7 @@ import subprocess
 from contextlib import ExitStack
 
 import pytest
-from agent_world import socket_directory
+from fleet.agent_world import socket_directory
 from peer_limits import command
 from waiting import wait_until
 

@@ -8,9 +8,9 @@ from fnmatch import fnmatchcase
 
 import pytest
 import yaml
-from chart_driver import COMMAND, by_name, helm, objects
-from chart_driver import pytestmark as pytestmark
-from pods import MANIFESTS, rendered
+from fleet.chart_driver import COMMAND, by_name, helm, objects
+from fleet.chart_driver import pytestmark as pytestmark
+from fleet.pods import MANIFESTS, rendered
 
 from tracker_raft.fleet.kubernetes import decisions
 

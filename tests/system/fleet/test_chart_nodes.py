@@ -3,8 +3,8 @@
 import shlex
 import tomllib
 
-from chart_driver import COMMAND, helm, objects
-from chart_driver import pytestmark as pytestmark
+from fleet.chart_driver import COMMAND, helm, objects
+from fleet.chart_driver import pytestmark as pytestmark
 
 
 def test_each_command_runs_only_beside_the_servers_of_its_own_service():

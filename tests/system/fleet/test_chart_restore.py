@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from chart_driver import helm, objects, pytestmark  # noqa: F401 the same marks
+from fleet.chart_driver import helm, objects, pytestmark  # noqa: F401 the same marks
 
 from tracker_raft.fleet.cli.kubernetes import main
 

@@ -165,7 +165,7 @@ def test_fewer_ranks_resume_after_a_machine_is_lost(host, fleet, monkeypatch, tm
     monkeypatch.setenv("TORCHINDUCTOR_CACHE_DIR", str(tmp_path / "torch"))
     monkeypatch.setenv("GLOO_SOCKET_IFNAME", "lo")
     monkeypatch.setenv("P2P_AGENT", "none")
-    example = Path(__file__).parents[2] / "examples/sharded.py"
+    example = Path(__file__).parents[3] / "examples/sharded.py"
     run = [
         Path(sys.executable).with_name("torchrun"),
         "--standalone",

@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 import yaml
 from containers import ROOT, Container, status_of, voters
+from fleet.pods import MANIFESTS, NODE, Kubelet, pod_in, rendered, template
 from machines import Machine, network, why_no_machines
-from pods import MANIFESTS, NODE, Kubelet, pod_in, rendered, template
 from waiting import succeeding, wait_until
 
 from tracker_raft.config import Address

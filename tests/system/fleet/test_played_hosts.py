@@ -15,8 +15,8 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 from pathlib import Path
 
-import overheard_agent
 import pytest
+from fleet import overheard_agent
 from ports import free_port
 from waiting import LIMIT_S, bytes_at, wait_until
 
@@ -291,7 +291,7 @@ def test_a_played_host_sends_what_a_real_agent_sends(tmp_path, monkeypatch):
 @pytest.mark.full
 @pytest.mark.seconds(15)
 def test_a_small_fleet_goes_through_all_phases(tmp_path, monkeypatch):
-    monkeypatch.setattr(phases, "STAGE", "tests.drivers.hasty_hosts")
+    monkeypatch.setattr(phases, "STAGE", "tests.drivers.fleet.hasty_hosts")
     with phases.played(tmp_path, 6, 3, samples=True) as fleet:
         names = "start", "idle:0.1", "fetch:0.1", "release", "turns", "restart", "leader"
         found = {phase.name: phase for phase in fleet.play(names)}

@@ -11,11 +11,11 @@ import threading
 
 import pytest
 from advice import advised, advised_option, follow, runbook, typed
-from agent_world import socket_directory
-from origin_server import OriginServer
+from fleet.agent_world import socket_directory
+from fleet.push_driver import run
+from origins.origin_server import OriginServer
 from peer_limits import be_patient
 from peer_world import Gate
-from push_driver import run
 from waiting import LIMIT_S, wait_until
 
 import peer

@@ -7,8 +7,8 @@ import random
 import shutil
 
 import pytest
+from fleet.push_driver import run
 from peer_limits import be_patient
-from push_driver import run
 
 import peer
 from peer.fleet.store import ContentStore

@@ -12,10 +12,10 @@ from http.client import HTTPConnection
 from pathlib import Path
 
 import pytest
-from model_servers import Sglang, Vllm
+from fleet.model_servers import Sglang, Vllm
 from waiting import LIMIT_S, wait_until
 
-SCRIPTS = Path(__file__).parents[2] / "deploy" / "switch"
+SCRIPTS = Path(__file__).parents[3] / "deploy" / "switch"
 both = pytest.mark.parametrize("kind", [Vllm, Sglang])
 
 

@@ -54,7 +54,7 @@ class Site:
         self.client.place("m@stable", at_once=1, ahead=True)
         self.publisher.release("one")
         (home := top / "home").mkdir()
-        shutil.copy(Path(__file__).parents[1] / "drivers/web_server.py", home)
+        shutil.copy(Path(__file__).parents[2] / "drivers/fleet/web_server.py", home)
         os.chown(home, USER, USER)
         environment = {"HOME": str(home), "P2P_AGENT": str(top / "paths/@agent.sock")}
         self.at_home = {"env": environment | {"PATH": os.environ["PATH"]}, "cwd": home}

@@ -5,7 +5,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
-from agent_world import socket_directory
+from fleet.agent_world import socket_directory
 from waiting import wait_until
 
 import peer

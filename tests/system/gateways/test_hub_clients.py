@@ -11,7 +11,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
-from agent_world import socket_directory
+from fleet.agent_world import socket_directory
 from further_cases import extended
 from peer_limits import command_line
 from waiting import wait_until

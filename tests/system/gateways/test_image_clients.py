@@ -8,7 +8,7 @@ from __future__ import annotations
 import json
 
 import pytest
-from image_guide import hosts_toml, registries_conf
+from gateways.image_guide import hosts_toml, registries_conf
 from needs import needs_namespaces
 from waiting import wait_until
 

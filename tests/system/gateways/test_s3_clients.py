@@ -12,7 +12,7 @@ from contextlib import ExitStack
 from importlib.util import find_spec
 
 import pytest
-from agent_world import socket_directory
+from fleet.agent_world import socket_directory
 from peer_limits import command_line
 
 from peer import Peer

@@ -5,7 +5,7 @@ import queue
 import threading
 
 import pytest
-from origin_server import OriginServer
+from origins.origin_server import OriginServer
 from peer_limits import be_patient
 from waiting import wait_until
 

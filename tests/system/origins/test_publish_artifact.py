@@ -6,7 +6,7 @@ import json
 
 import pytest
 from click.testing import CliRunner
-from registries import Registry
+from origins.registries import Registry
 
 import peer
 from peer.cli.group import main

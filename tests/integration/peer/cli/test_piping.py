@@ -8,7 +8,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
-from agent_world import running_agent, socket_directory
+from fleet.agent_world import running_agent, socket_directory
 from machine_client import MachineClient
 
 from peer import Peer, node

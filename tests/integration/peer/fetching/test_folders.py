@@ -6,7 +6,7 @@ import shlex
 import pytest
 from click.testing import CliRunner
 from fake_client import FakeClient
-from origin_world import NAME, quick_world
+from origins.origin_world import NAME, quick_world
 
 from peer import Kind, Peer, node
 from peer.cli import group

@@ -10,9 +10,9 @@ from http.client import HTTPConnection, IncompleteRead
 from types import SimpleNamespace
 
 import pytest
-from agent_world import running_agent, socket_directory
+from fleet.agent_world import running_agent, socket_directory
 from machine_client import MachineClient
-from origin_world import NAME, quick_world
+from origins.origin_world import NAME, quick_world
 from peer_limits import be_patient
 from peer_world import QUICK, small_pieces
 from tuning import tune

@@ -5,7 +5,7 @@ from contextlib import closing
 from http.client import HTTPConnection
 
 import pytest
-from gateways import ANY_PORT, site_in
+from gateways.adapters import ANY_PORT, site_in
 from waiting import LIMIT_S
 
 from peer.gateways.s3.options import S3Options

@@ -16,7 +16,7 @@ from importlib.util import find_spec
 from types import SimpleNamespace
 
 import pytest
-from agent_world import running_agent, socket_directory
+from fleet.agent_world import running_agent, socket_directory
 from peer_limits import be_patient
 from waiting import LIMIT_S, wait_until
 

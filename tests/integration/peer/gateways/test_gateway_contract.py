@@ -1,13 +1,13 @@
-"""What every gateway promises. The adapters are in ``tests/drivers/gateways.py``."""
+"""What every gateway promises. The adapters are in ``tests/drivers/gateways/adapters.py``."""
 
 import os
 import random
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 
-import content_store_driver
 import pytest
-from gateways import GATEWAYS, OVER_HTTP, WITH_AGENT, Failed, Missing, site_in
+from fleet import content_store_driver
+from gateways.adapters import GATEWAYS, OVER_HTTP, WITH_AGENT, Failed, Missing, site_in
 
 from peer.files.store import PieceFiles
 

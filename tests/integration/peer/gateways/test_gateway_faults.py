@@ -10,8 +10,8 @@ from http.client import HTTPConnection
 from pathlib import Path
 
 import pytest
-from faulty_disk import FaultyDisk
-from mirror_world import mirror_world
+from fleet.faulty_disk import FaultyDisk
+from gateways.mirror_world import mirror_world
 from waiting import LIMIT_S, wait_until
 
 from peer import Peer

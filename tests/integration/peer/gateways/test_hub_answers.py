@@ -6,7 +6,7 @@ import random
 from urllib.parse import urlencode
 
 import pytest
-from mirror_world import mirror_world
+from gateways.mirror_world import mirror_world
 
 from bench.harness import hub as fake_hub
 from peer import Peer

@@ -6,7 +6,7 @@ import threading
 from contextlib import closing
 
 import pytest
-from mirror_world import mirror_world
+from gateways.mirror_world import mirror_world
 from urllib3.connection import HTTPConnection
 from waiting import LIMIT_S, wait_until
 

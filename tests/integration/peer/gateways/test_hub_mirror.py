@@ -1,4 +1,4 @@
-"""The Hugging Face mirror, asked by plain HTTP. Real clients: ``system/test_hub_clients.py``."""
+"""The Hugging Face mirror, asked by plain HTTP. ``test_hub_clients.py`` has real clients."""
 
 import hashlib
 import logging
@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from mirror_world import mirror_world
+from gateways.mirror_world import mirror_world
 from urllib3.exceptions import ProtocolError
 from waiting import bytes_at, wait_until
 

@@ -4,7 +4,7 @@ import json
 from urllib.parse import quote
 
 import pytest
-from gateways import Failed, Mirror, Missing, site_in
+from gateways.adapters import Failed, Mirror, Missing, site_in
 
 from peer.gateways.hub.namespaces import follow_namespaces
 from peer.gateways.pull_through.answers import Answers

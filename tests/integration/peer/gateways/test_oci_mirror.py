@@ -9,9 +9,9 @@ from contextlib import suppress
 
 import pytest
 import urllib3
-from content_store_driver import put, random_file
-from image_world import ImageWorld, code_of
-from registries import INDEX, MANIFEST, basic, digest_of
+from fleet.content_store_driver import put, random_file
+from gateways.image_world import ImageWorld, code_of
+from origins.registries import INDEX, MANIFEST, basic, digest_of
 from waiting import wait_until
 
 from peer.content.manifest import content_id

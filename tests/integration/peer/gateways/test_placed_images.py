@@ -4,8 +4,8 @@ import hashlib
 import json
 
 import pytest
-from image_world import ImageWorld
-from registries import basic
+from gateways.image_world import ImageWorld
+from origins.registries import basic
 from waiting import wait_until
 
 from peer.fleet.store import ContentStore

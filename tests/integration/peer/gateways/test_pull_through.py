@@ -10,7 +10,7 @@ from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
-from mirror_world import mirror_world
+from gateways.mirror_world import mirror_world
 
 from peer.gateways.pull_through import bodies, core
 from peer.gateways.pull_through.blob import Blob, WrongBytes

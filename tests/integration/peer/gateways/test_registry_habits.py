@@ -5,8 +5,8 @@ import os
 import random
 
 import pytest
-from image_world import ImageWorld
-from registries import PASSWORDS, Registry, basic, digest_of
+from gateways.image_world import ImageWorld
+from origins.registries import PASSWORDS, Registry, basic, digest_of
 
 from peer.gateways.oci import shared_manifests
 from peer.gateways.pull_through import bodies

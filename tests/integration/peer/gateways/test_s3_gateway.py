@@ -10,7 +10,7 @@ from urllib.parse import quote, unquote_plus, urlencode
 from xml.etree import ElementTree
 
 import pytest
-from gateways import ANY_PORT, Fsspec, site_in
+from gateways.adapters import ANY_PORT, Fsspec, site_in
 from peer_world import Gate, send_only_for_readers
 from waiting import LIMIT_S, wait_until
 

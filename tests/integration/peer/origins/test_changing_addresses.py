@@ -7,8 +7,8 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
 
 import pytest
-from origin_server import OriginServer
-from origin_world import NAME, quick_world
+from origins.origin_server import OriginServer
+from origins.origin_world import NAME, quick_world
 from waiting import LIMIT_S, wait_until
 
 from peer.fleet.pushing.request import PushRequest

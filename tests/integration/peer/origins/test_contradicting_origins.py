@@ -6,7 +6,7 @@ import random
 from contextlib import closing
 
 import pytest
-from origin_server import OriginServer
+from origins.origin_server import OriginServer
 
 from peer.origins.files import OriginError, OriginFile, describe_all, read_all
 from peer.origins.http import HttpOrigin

@@ -5,8 +5,8 @@ from contextlib import ExitStack, closing
 
 import fsspec
 import pytest
-from agent_world import running_agent, socket_directory
-from origin_server import OriginServer
+from fleet.agent_world import running_agent, socket_directory
+from origins.origin_server import OriginServer
 from peer_limits import be_patient
 
 import peer

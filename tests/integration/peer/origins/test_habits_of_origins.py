@@ -13,8 +13,8 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
 import pytest
-from origin_server import OriginServer
-from origin_world import NAME, quick_world
+from origins.origin_server import OriginServer
+from origins.origin_world import NAME, quick_world
 from urllib3 import HTTPHeaderDict
 from waiting import wait_until
 

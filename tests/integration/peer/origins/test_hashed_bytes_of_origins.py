@@ -6,8 +6,8 @@ import sys
 from pathlib import Path
 
 import pytest
-from mirror_world import mirror_world
-from origin_world import NAME, quick_world
+from gateways.mirror_world import mirror_world
+from origins.origin_world import NAME, quick_world
 
 from peer.files import holes
 from peer.fleet.agent.bound import BoundNames

@@ -5,7 +5,7 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from origin_world import NAME, quick_world
+from origins.origin_world import NAME, quick_world
 from waiting import LIMIT_S, wait_until
 
 from peer.origins import claims, offers

@@ -1,7 +1,7 @@
 """A draft is served while its content is, until its name has been published for a while."""
 
 import pytest
-from origin_world import NAME, quick_world
+from origins.origin_world import NAME, quick_world
 from waiting import wait_until
 
 from peer.files.scan import scan

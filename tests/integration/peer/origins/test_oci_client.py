@@ -7,7 +7,7 @@ import random
 from contextlib import closing
 
 import pytest
-from registries import MANIFEST, PASSWORDS, Registry, basic
+from origins.registries import MANIFEST, PASSWORDS, Registry, basic
 
 from peer.origins import connections
 from peer.origins.files import Interrupted, OriginError, OriginRefused, read_all

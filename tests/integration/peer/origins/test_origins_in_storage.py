@@ -10,10 +10,10 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
 import pytest
-import storage_server
-from cloud_buckets import BUCKETS, buckets, content, never
-from cloud_buckets import store as store
-from origin_world import NAME, quick_world
+from origins import storage_server
+from origins.cloud_buckets import BUCKETS, buckets, content, never
+from origins.cloud_buckets import store as store
+from origins.origin_world import NAME, quick_world
 from waiting import wait_until
 
 from peer.origins import others, work
@@ -209,7 +209,7 @@ def test_a_hub_may_list_the_plain_sha1_of_a_file(store, world, monkeypatch):
         digest = hashlib.sha1(data).hexdigest()
         return {"type": "file", "path": path, "size": len(data), "oid": digest}
 
-    monkeypatch.setattr("storage_server._hub_row", row)
+    monkeypatch.setattr("origins.storage_server._hub_row", row)
     store.objects = {"config.json": b"{}"}
     world.client.bind_origin(NAME, "hf://org/model")
     world.fetch(world.peer("hf://org/"))

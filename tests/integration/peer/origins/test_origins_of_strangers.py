@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 from contextlib import closing
 
 import pytest
-from origin_server import Handler, OriginServer
+from origins.origin_server import Handler, OriginServer
 
 from peer.origins import connections
 from peer.origins.files import OriginError

@@ -13,8 +13,8 @@ from typing import Any
 
 import pytest
 from machine_client import MachineClient
-from origin_server import Handler, OriginServer
-from origin_world import NAME, World, quick_world
+from origins.origin_server import Handler, OriginServer
+from origins.origin_world import NAME, World, quick_world
 from waiting import wait_until
 
 from peer import Cancelled, Download, Peer

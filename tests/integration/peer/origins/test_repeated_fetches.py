@@ -6,7 +6,7 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from origin_world import NAME, quick_world
+from origins.origin_world import NAME, quick_world
 from waiting import wait_until
 
 from tracker_raft.errors import LocalError, NotFound

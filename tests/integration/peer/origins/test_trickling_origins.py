@@ -18,11 +18,11 @@ from contextlib import closing, suppress
 from types import SimpleNamespace
 
 import pytest
-from cloud_buckets import buckets, content, store  # noqa: F401 store is a fixture
 from dripping import Dripping
-from origin_server import OriginServer
-from origin_world import NAME, quick_world
-from registries import Registry
+from origins.cloud_buckets import buckets, content, store  # noqa: F401 store is a fixture
+from origins.origin_server import OriginServer
+from origins.origin_world import NAME, quick_world
+from origins.registries import Registry
 from waiting import LIMIT_S, wait_until
 
 from peer.gateways.pull_through.bodies import read_upstream

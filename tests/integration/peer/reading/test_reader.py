@@ -7,7 +7,7 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from agent_world import running_agent, socket_directory
+from fleet.agent_world import running_agent, socket_directory
 from machine_client import MachineClient
 from peer_limits import be_patient
 from peer_world import QUICK, small_pieces

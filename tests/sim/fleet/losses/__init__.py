@@ -12,7 +12,5 @@
 * :mod:`steps` has the steps of written stories.
 * :mod:`seeded` runs one of those state machines as a short test.
 
-``python -m tests.sim.losses --help`` searches for longer.
+``python -m tests.sim.fleet.losses --help`` searches for longer.
 """
-
-import tests.sim.fleet  # noqa: F401  # it makes the drivers importable

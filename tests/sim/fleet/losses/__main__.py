@@ -9,10 +9,10 @@ import click
 from hypothesis import HealthCheck, Phase, seed, settings
 from hypothesis.stateful import run_state_machine_as_test
 
-from tests.sim.losses import churn, nightly_jobs, nights
-from tests.sim.losses.commands import Commands
-from tests.sim.losses.data_sets import DataSetJobs
-from tests.sim.losses.workers import ServerEvents
+from tests.sim.fleet.losses import churn, nightly_jobs, nights
+from tests.sim.fleet.losses.commands import Commands
+from tests.sim.fleet.losses.data_sets import DataSetJobs
+from tests.sim.fleet.losses.workers import ServerEvents
 
 
 @click.command(help=__doc__)

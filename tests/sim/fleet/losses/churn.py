@@ -16,7 +16,7 @@ from in_memory import MEMORY
 
 from peer.fleet.agent.crash_loops import YOUNG_S
 from peer.fleet.agent.worker import AWAY_S
-from tests.sim.losses.workers import BAD, REFERENCE, Process, ServerHost, ServerWorld, require
+from tests.sim.fleet.losses.workers import BAD, REFERENCE, Process, ServerHost, ServerWorld, require
 from tracker_raft.fleet.client.verdict import Status
 
 HOSTS_MAX = 5

@@ -11,8 +11,8 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, precondition, rule
 from in_memory import MEMORY
 
+from tests.sim.fleet.losses.world import BROKEN, World
 from tests.sim.fleet.versions import SIZE
-from tests.sim.losses.world import BROKEN, World
 from tracker_raft.errors import Conflict, NotFound
 from tracker_raft.versions import NEWEST
 

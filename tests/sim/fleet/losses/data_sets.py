@@ -9,9 +9,9 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, precondition, rule
 from in_memory import MEMORY
 
-from tests.sim.losses.commands import ANY, of, pick
-from tests.sim.losses.serial import Serial, Work
-from tests.sim.losses.world import BROKEN, World
+from tests.sim.fleet.losses.commands import ANY, of, pick
+from tests.sim.fleet.losses.serial import Serial, Work
+from tests.sim.fleet.losses.world import BROKEN, World
 from tracker_raft.errors import Conflict, NotFound
 from tracker_raft.versions import NEWEST
 

@@ -5,7 +5,7 @@ A reference is ``NAME`` or ``NAME@TAG``. Files are a dict from path to bytes.
 
 from collections import namedtuple
 
-from tests.sim.losses.serial import applied, require
+from tests.sim.fleet.losses.serial import applied, require
 
 Run = namedtuple("Run", "name files remove base tags options")
 """One command line with its files. ``base`` is a reference, or None to replace all files."""

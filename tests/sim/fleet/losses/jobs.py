@@ -4,7 +4,7 @@ from contextlib import contextmanager, suppress
 from io import BytesIO
 from types import SimpleNamespace
 
-from faulty_disk import PowerCut
+from fleet.faulty_disk import PowerCut
 
 from peer.fleet.pushing.request import NOTHING, PushRequest
 from peer.fleet.pushing.run import Push

@@ -13,8 +13,8 @@ from in_memory import MEMORY
 
 from peer.fleet.pushing import NotRolledOut
 from peer.fleet.pushing.request import NOTHING
-from tests.sim.losses.due import Blocked, Due, Run, references
-from tests.sim.losses.world import BROKEN, World
+from tests.sim.fleet.losses.due import Blocked, Due, Run, references
+from tests.sim.fleet.losses.world import BROKEN, World
 from tracker_raft.errors import Conflict, NotFound
 from tracker_raft.versions import NEWEST
 

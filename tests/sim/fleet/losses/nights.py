@@ -12,9 +12,9 @@ from random import Random
 
 from in_memory import MEMORY
 
+from tests.sim.fleet.losses.oracle import Progress
+from tests.sim.fleet.losses.world import BROKEN, World
 from tests.sim.fleet.versions import SIZE
-from tests.sim.losses.oracle import Progress
-from tests.sim.losses.world import BROKEN, World
 from tracker_raft.errors import NotFound
 from tracker_raft.versions import NEWEST
 

@@ -5,8 +5,8 @@ from random import Random
 
 import pytest
 
+from tests.sim.fleet.losses.world import World
 from tests.sim.fleet.versions import SIZE
-from tests.sim.losses.world import World
 from tracker_raft.versions import NEWEST
 
 

@@ -8,10 +8,10 @@ from further_cases import extended
 
 from peer.fleet.pushing import NotPushed, NotRolledOut
 from peer.fleet.pushing.request import NOTHING
-from tests.sim.losses.data_sets import DataSetJobs, DataSetWorld
-from tests.sim.losses.seeded import search
-from tests.sim.losses.serial import NotSerial, Work
-from tests.sim.losses.world import BROKEN
+from tests.sim.fleet.losses.data_sets import DataSetJobs, DataSetWorld
+from tests.sim.fleet.losses.seeded import search
+from tests.sim.fleet.losses.serial import NotSerial, Work
+from tests.sim.fleet.losses.world import BROKEN
 from tracker_raft.errors import Conflict, OutcomeUnknown
 from tracker_raft.fleet.machine import jobs, pushes
 from tracker_raft.protocol import commands

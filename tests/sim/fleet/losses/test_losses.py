@@ -4,14 +4,14 @@ import pytest
 from further_cases import extended
 
 from peer.fleet.agent.fetches import Fetches
+from tests.sim.fleet.losses.commands import Commands
+from tests.sim.fleet.losses.oracle import Lost
+from tests.sim.fleet.losses.seeded import search
+from tests.sim.fleet.losses.steps import attempt, killed, listed, model, push, stored
+from tests.sim.fleet.losses.steps import fleet as fleet
+from tests.sim.fleet.losses.world import BROKEN
 from tests.sim.fleet.turns import wait_until
 from tests.sim.fleet.versions import read
-from tests.sim.losses.commands import Commands
-from tests.sim.losses.oracle import Lost
-from tests.sim.losses.seeded import search
-from tests.sim.losses.steps import attempt, killed, listed, model, push, stored
-from tests.sim.losses.steps import fleet as fleet
-from tests.sim.losses.world import BROKEN
 from tracker_raft.errors import Conflict
 from tracker_raft.machine.names import backed_up
 from tracker_raft.protocol import commands

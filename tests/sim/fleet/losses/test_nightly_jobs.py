@@ -8,8 +8,8 @@ from further_cases import extended
 
 from peer.fleet.pushing import NotPushed, NotRolledOut, PushRequest, ownership, run
 from peer.fleet.pushing.request import NOTHING
-from tests.sim.losses.due import Blocked
-from tests.sim.losses.nightly_jobs import UNDOES, NightlyWorld, run_nights
+from tests.sim.fleet.losses.due import Blocked
+from tests.sim.fleet.losses.nightly_jobs import UNDOES, NightlyWorld, run_nights
 from tracker_raft.errors import BadRequest, Conflict, Unsupported
 from tracker_raft.fleet.machine.rollouts import releases
 from tracker_raft.versions import NEWEST

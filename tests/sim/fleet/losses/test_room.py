@@ -4,11 +4,11 @@ import pytest
 from further_cases import extended
 
 from peer.fleet.store.local.versions import VersionPaths
-from tests.sim.losses.nights import run_nights
-from tests.sim.losses.oracle import Stuck
-from tests.sim.losses.steps import attempt, killed, listed, model, push, stored
-from tests.sim.losses.steps import fleet as fleet
-from tests.sim.losses.world import BROKEN
+from tests.sim.fleet.losses.nights import run_nights
+from tests.sim.fleet.losses.oracle import Stuck
+from tests.sim.fleet.losses.steps import attempt, killed, listed, model, push, stored
+from tests.sim.fleet.losses.steps import fleet as fleet
+from tests.sim.fleet.losses.world import BROKEN
 from tracker_raft.errors import Conflict
 from tracker_raft.protocol import commands
 

@@ -7,7 +7,7 @@ import pytest
 
 from peer.fleet.agent.crash_loops import YOUNG_S
 from peer.fleet.agent.worker import AWAY_S
-from tests.sim.losses.workers import REFERENCE, Process, ServerWorld
+from tests.sim.fleet.losses.workers import REFERENCE, Process, ServerWorld
 from tracker_raft.fleet.client.verdict import Status
 from tracker_raft.fleet.protocol.placements import AddPlacement
 

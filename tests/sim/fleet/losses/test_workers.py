@@ -9,10 +9,9 @@ from further_cases import extended
 from peer.fleet.agent import trial
 from peer.fleet.agent.crash_loops import BACK_OFF_S, YOUNG_S
 from peer.fleet.agent.worker import AWAY_S
-from tests.sim.fleet.turns import wait_until
-from tests.sim.losses.churn import run_month
-from tests.sim.losses.seeded import search
-from tests.sim.losses.workers import (
+from tests.sim.fleet.losses.churn import run_month
+from tests.sim.fleet.losses.seeded import search
+from tests.sim.fleet.losses.workers import (
     HANG_S,
     LIMIT_S,
     LIVES_S,
@@ -24,6 +23,7 @@ from tests.sim.losses.workers import (
     ServerWorld,
     Untrue,
 )
+from tests.sim.fleet.turns import wait_until
 from tracker_raft.errors import Conflict
 from tracker_raft.fleet.client.verdict import Status, judge
 from tracker_raft.fleet.protocol.placements import AddPlacement

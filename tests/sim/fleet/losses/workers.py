@@ -22,9 +22,9 @@ from peer.fleet.agent.workers import Workers
 from peer.fleet.following.loading import FIRST_ORDER_S
 from peer.fleet.following.plan import Action, Proof, Seen, next_step, version_of
 from tests.sim.fleet.host import Host
+from tests.sim.fleet.losses.commands import ANY, of, pick
+from tests.sim.fleet.losses.world import Server, World
 from tests.sim.fleet.turns import wait_until
-from tests.sim.losses.commands import ANY, of, pick
-from tests.sim.losses.world import Server, World
 from tracker_raft.errors import Conflict, NotFound
 from tracker_raft.fleet.client.rollout_wait import Wait
 from tracker_raft.fleet.protocol.placements import RolloutState

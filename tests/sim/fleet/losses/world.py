@@ -14,12 +14,12 @@ from peer.fleet.store import arrivals
 from peer.fleet.store.files import file_key
 from peer.fleet.store.lending import Loans
 from tests.sim.fleet.host import Host
+from tests.sim.fleet.losses.jobs import PATIENCE_S, Connection, Job
+from tests.sim.fleet.losses.oracle import Oracle, Seen
 from tests.sim.fleet.trackers import Trackers
 from tests.sim.fleet.turns import wait_until
 from tests.sim.fleet.versions import Version, read
 from tests.sim.fleet.world import PUBLISHER, Fleet
-from tests.sim.losses.jobs import PATIENCE_S, Connection, Job
-from tests.sim.losses.oracle import Oracle, Seen
 from tracker_raft.errors import P2PError
 from tracker_raft.machine import TrackerMachine
 from tracker_raft.protocol import commands

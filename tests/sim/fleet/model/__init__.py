@@ -2,7 +2,8 @@
 
 A scenario gives a fleet, its releases and a budget for each fault. The search tries every order of
 their events, checks the promises of ``docs/safety.md`` after each one, and then checks that a good
-release can complete from every state. ``python -m tests.model --help`` lists the scenarios.
+release can complete from every state. ``python -m tests.sim.fleet.model --help`` lists the
+scenarios.
 
 * :mod:`trackers`: the real state machine, as a function of a canonical state
 * :mod:`agents`: the real steps of an agent, stopped at each call and each command

@@ -1,4 +1,7 @@
-"""Explores scenarios by hand: ``python -m tests.model [SCENARIO...] [--more FAULT...]``."""
+"""Explores scenarios by hand.
+
+``python -m tests.sim.fleet.model [SCENARIO...] [--more FAULT...]``
+"""
 
 from __future__ import annotations
 
@@ -6,15 +9,16 @@ import argparse
 import sys
 import time
 
-from tests.model.scenarios import DEEPER, SCENARIOS
-from tests.model.search import Violation, explore
-from tests.model.world import Budget
+from tests.sim.fleet.model.scenarios import DEEPER, SCENARIOS
+from tests.sim.fleet.model.search import Violation, explore
+from tests.sim.fleet.model.world import Budget
 from tracker_raft.versions import NEWEST, ROLLOUTS_SINCE
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(
-        "python -m tests.model", description="Explore every state of a rollout on a small fleet."
+        "python -m tests.sim.fleet.model",
+        description="Explore every state of a rollout on a small fleet.",
     )
     known = SCENARIOS | DEEPER
     add = parser.add_argument

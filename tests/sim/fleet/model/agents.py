@@ -18,7 +18,7 @@ from peer.fleet.lagging import Course, Seen, next_course
 from peer.fleet.store.local.journal import Entry
 from peer.tasks import Cancel
 from peer.tasks.scope import Closing
-from tests.model.trackers import NAME, Write, write_of
+from tests.sim.fleet.model.trackers import NAME, Write, write_of
 from tracker_raft.errors import OutcomeUnknown
 from tracker_raft.fleet.client.calls.turns import TurnCalls
 from tracker_raft.fleet.client.results import Assignment

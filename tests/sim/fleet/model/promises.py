@@ -9,9 +9,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from tests.model.invariants import broken_invariants
-from tests.model.trackers import Trackers, content
-from tests.model.world import Event, Process, Service, World, has_turn, outcome
+from tests.sim.fleet.model.invariants import broken_invariants
+from tests.sim.fleet.model.trackers import Trackers, content
+from tests.sim.fleet.model.world import Event, Process, Service, World, has_turn, outcome
 from tracker_raft.fleet.machine.rollouts.releases import COMPLETE, HALTED, IN_PROGRESS, UNDONE
 from tracker_raft.fleet.machine.rollouts.rows import QUEUED, SWITCHING
 from tracker_raft.versions import SERVICE_SINCE

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple
 
-from tests.model.world import Budget, Kind
+from tests.sim.fleet.model.world import Budget, Kind
 
 GOOD, BROKEN, CRASHING = Kind
 

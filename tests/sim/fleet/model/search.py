@@ -11,11 +11,21 @@ from collections.abc import Callable, Collection, Iterable, Iterator
 from typing import Any, NamedTuple
 
 from peer.fleet.lagging import Course
-from tests.model import promises
-from tests.model.agents import Agent, Known, Taken
-from tests.model.scenarios import Scenario
-from tests.model.trackers import Cluster, Trackers
-from tests.model.world import Budget, Event, Host, Job, Kind, World, events, outcome, released
+from tests.sim.fleet.model import promises
+from tests.sim.fleet.model.agents import Agent, Known, Taken
+from tests.sim.fleet.model.scenarios import Scenario
+from tests.sim.fleet.model.trackers import Cluster, Trackers
+from tests.sim.fleet.model.world import (
+    Budget,
+    Event,
+    Host,
+    Job,
+    Kind,
+    World,
+    events,
+    outcome,
+    released,
+)
 from tracker_raft.versions import NEWEST, RELEASES_SINCE
 
 CAN_COMPLETE = "a good release completes"

@@ -4,9 +4,9 @@ import inspect
 
 import pytest
 
-from tests.model.scenarios import SCENARIOS
-from tests.model.search import CAN_COMPLETE, Violation, explore
-from tests.model.world import Budget
+from tests.sim.fleet.model.scenarios import SCENARIOS
+from tests.sim.fleet.model.search import CAN_COMPLETE, Violation, explore
+from tests.sim.fleet.model.world import Budget
 from tracker_raft.fleet.machine.rollouts import transitions
 
 pytestmark = pytest.mark.extended

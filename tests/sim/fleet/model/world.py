@@ -14,8 +14,8 @@ from typing import Any, Final, NamedTuple
 
 from peer.fleet.lagging import Course
 from peer.fleet.pushing.ownership import has_failed
-from tests.model.agents import ENDED, LOST, Agent, Taken
-from tests.model.trackers import BARE, HOUR_MS, NAME, Trackers, write_of
+from tests.sim.fleet.model.agents import ENDED, LOST, Agent, Taken
+from tests.sim.fleet.model.trackers import BARE, HOUR_MS, NAME, Trackers, write_of
 from tracker_raft.errors import Conflict
 from tracker_raft.fleet.client.rollout_wait import Wait
 from tracker_raft.fleet.client.undo import check_meant

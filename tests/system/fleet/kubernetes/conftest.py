@@ -3,7 +3,7 @@
 import os
 
 import pytest
-import real_cluster
+from fleet import real_cluster
 
 
 @pytest.fixture(scope="module")

@@ -6,7 +6,7 @@ import uuid
 
 import pytest
 import yaml
-from installation import WAIT_S, Installation
+from fleet.installation import WAIT_S, Installation
 from waiting import succeeding
 
 pytestmark = pytest.mark.slow

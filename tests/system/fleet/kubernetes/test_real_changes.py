@@ -1,9 +1,9 @@
 """Later changes of an installation, on a real Kubernetes: each works, or is refused."""
 
 import pytest
-from chart_stages import ids_of, installed, p2p, released, serving  # noqa: F401 fixtures
-from installation import TRACKERS, WAIT_S
-from real_cluster import REPOSITORY
+from fleet.chart_stages import ids_of, installed, p2p, released, serving  # noqa: F401 fixtures
+from fleet.installation import TRACKERS, WAIT_S
+from fleet.real_cluster import REPOSITORY
 from waiting import succeeding
 
 # ruff: noqa: F811 the fixtures are imported

@@ -14,14 +14,14 @@ from itertools import pairwise
 from pathlib import Path
 
 import pytest
-from chart_stages import ids_of, released
-from chart_stages import installed as installed
-from chart_stages import p2p as p2p
-from chart_stages import serving as serving
-from image_guide import hosts_toml
-from installation import TRACKERS, WAIT_S, blocks_of
-from real_cluster import CONTROL, REPOSITORY, image_of, is_ready
-from registries import PASSWORDS, Registry, tar_of
+from fleet.chart_stages import ids_of, released
+from fleet.chart_stages import installed as installed
+from fleet.chart_stages import p2p as p2p
+from fleet.chart_stages import serving as serving
+from fleet.installation import TRACKERS, WAIT_S, blocks_of
+from fleet.real_cluster import CONTROL, REPOSITORY, image_of, is_ready
+from gateways.image_guide import hosts_toml
+from origins.registries import PASSWORDS, Registry, tar_of
 from waiting import succeeding
 
 from tracker_raft.versions import NEWEST

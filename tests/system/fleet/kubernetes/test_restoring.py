@@ -4,7 +4,7 @@ import base64
 import time
 
 import pytest
-from installation import TRACKERS, WAIT_S, Installation
+from fleet.installation import TRACKERS, WAIT_S, Installation
 from waiting import succeeding
 
 pytestmark = pytest.mark.slow

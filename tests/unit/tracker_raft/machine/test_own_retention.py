@@ -2,7 +2,7 @@
 
 import msgpack
 import pytest
-from rollout_driver import BARE, Hosts, content, publish
+from fleet.rollout_driver import BARE, Hosts, content, publish
 
 from tracker_raft.config import ClientConfig
 from tracker_raft.machine.names import retention

@@ -1,8 +1,8 @@
 """Tags such as ``1.0.3``, and placements of names that are yet to come."""
 
 import pytest
+from fleet.placement_driver import assigned, place, report, unplace
 from machine_driver import Driver, publish
-from placement_driver import assigned, place, report, unplace
 
 from tracker_raft.errors import NotFound, Unsupported
 from tracker_raft.machine import TrackerMachine

@@ -42,7 +42,7 @@ Version = tuple[int, bytes]
 class HostRow(NamedTuple):
     """A row of ``rollout_hosts``: one agent in the rollouts of one reference.
 
-    A stored row keeps these invariants, which ``tests/model`` checks in every state:
+    A stored row keeps these invariants, which ``tests/sim/fleet/model`` checks in every state:
 
     * ``IDLE``: The host waits for nothing. ``order``, ``run``, ``since_ms`` and ``due_ms`` are 0.
       A plain row also has no ``interruptions`` or ``retries``. In every other state, ``version``

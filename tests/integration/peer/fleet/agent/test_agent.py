@@ -17,9 +17,9 @@ from typing import Any
 
 import http_client
 import pytest
-from agent_world import LABELS, running_agent, said_by_agents, socket_directory
 from authorities import Authorities
 from click.testing import CliRunner
+from fleet.agent_world import LABELS, running_agent, said_by_agents, socket_directory
 from machine_client import MachineClient
 from peer_limits import be_patient, impatient
 from peer_world import QUICK, Gate, small_pieces

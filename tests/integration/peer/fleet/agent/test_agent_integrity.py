@@ -12,8 +12,8 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from agent_world import running_agent, socket_directory
-from content_store_driver import put, random_file, rot, stored_files
+from fleet.agent_world import running_agent, socket_directory
+from fleet.content_store_driver import put, random_file, rot, stored_files
 from machine_client import MachineClient
 from peer_limits import be_patient, impatient
 from peer_world import QUICK, small_pieces

@@ -5,9 +5,9 @@ from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
 
 import pytest
-from agent_world import running_agent, socket_directory
 from fake_client import FakeClient
 from fake_tracker import FakeTracker, silent
+from fleet.agent_world import running_agent, socket_directory
 from machine_client import MachineClient
 from patient import patient_client
 from waiting import LIMIT_S, wait_until

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from agent_world import RunningAgent, running_agent, said_by_agents, socket_directory
+from fleet.agent_world import RunningAgent, running_agent, said_by_agents, socket_directory
 from machine_client import MachineClient
 from peer_limits import be_patient
 from peer_world import QUICK

@@ -5,7 +5,7 @@ from collections import Counter
 from contextlib import ExitStack
 
 import pytest
-from agent_world import running_agent, socket_directory
+from fleet.agent_world import running_agent, socket_directory
 from machine_client import MachineClient
 from waiting import LIMIT_S, wait_until
 

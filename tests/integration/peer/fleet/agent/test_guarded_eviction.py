@@ -3,7 +3,7 @@
 import os
 
 import pytest
-from content_store_driver import put, random_file, stored_files
+from fleet.content_store_driver import put, random_file, stored_files
 from machine_client import MachineClient
 from store_driver import PIECE
 

@@ -6,9 +6,9 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
 
 import pytest
-from agent_world import socket_directory
-from content_store_driver import put
-from gateways import GATEWAYS, OVER_HTTP, WITH_AGENT, Http, site_in
+from fleet.agent_world import socket_directory
+from fleet.content_store_driver import put
+from gateways.adapters import GATEWAYS, OVER_HTTP, WITH_AGENT, Http, site_in
 from signing_team import Team
 from waiting import LIMIT_S, wait_until
 

@@ -14,9 +14,9 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from agent_world import running_agent, socket_directory
-from content_store_driver import put, rot, stored_files
-from faulty_disk import FaultyDisk, PowerCut
+from fleet.agent_world import running_agent, socket_directory
+from fleet.content_store_driver import put, rot, stored_files
+from fleet.faulty_disk import FaultyDisk, PowerCut
 from in_memory import tmp_path as tmp_path
 from machine_client import MachineClient
 from peer_limits import be_patient

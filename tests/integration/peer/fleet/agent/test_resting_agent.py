@@ -13,8 +13,8 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 
 import pytest
-from agent_world import running_agent, said_by_agents, socket_directory
-from content_store_driver import put, random_file
+from fleet.agent_world import running_agent, said_by_agents, socket_directory
+from fleet.content_store_driver import put, random_file
 from machine_client import MachineClient
 from peer_limits import be_patient
 from peer_world import QUICK

@@ -4,8 +4,8 @@ import json
 import shutil
 
 import pytest
-from agent_world import running_agent, socket_directory
 from click.testing import CliRunner
+from fleet.agent_world import running_agent, socket_directory
 from machine_client import MachineClient
 
 from peer.cli.doctor import check_agent, diagnose_agent

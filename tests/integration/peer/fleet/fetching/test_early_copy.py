@@ -8,8 +8,8 @@ from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
 
 import pytest
-from agent_world import running_agent, socket_directory
-from content_store_driver import check_store, rot
+from fleet.agent_world import running_agent, socket_directory
+from fleet.content_store_driver import check_store, rot
 from machine_client import MachineClient
 from peer_limits import be_patient
 from peer_world import QUICK, Gate

@@ -13,9 +13,9 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
-from agent_world import running_agent, socket_directory
 from authorities import NOW, Authorities
-from content_store_driver import put, random_file, rot, stored_files
+from fleet.agent_world import running_agent, socket_directory
+from fleet.content_store_driver import put, random_file, rot, stored_files
 from machine_client import MachineClient
 from peer_limits import be_patient
 from peer_world import QUICK, small_pieces

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from content_store_driver import check_store, put, random_file
+from fleet.content_store_driver import check_store, put, random_file
 
 from peer.fleet.store import ContentStore
 

@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from content_store_driver import check_store, put, random_file, stored_files
+from fleet.content_store_driver import check_store, put, random_file, stored_files
 from peer_world import PIECE, World, world_in
 from store_driver import make_tree
 
@@ -24,7 +24,7 @@ from peer.transfer.download.downloader import DownloadOptions
 TURNOVER = """
 import sys
 from pathlib import Path
-from content_store_driver import put
+from fleet.content_store_driver import put
 from peer.fleet.store import ContentStore
 from peer.files.scan import scan
 top = Path(sys.argv[1])

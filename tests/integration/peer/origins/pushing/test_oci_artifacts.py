@@ -7,8 +7,8 @@ import os
 import random
 
 import pytest
-from origin_world import NAME, quick_world
-from registries import LAYER, Registry, basic
+from origins.origin_world import NAME, quick_world
+from origins.registries import LAYER, Registry, basic
 
 from peer.fleet.pushing.request import PushRequest
 from peer.origins import opening, others

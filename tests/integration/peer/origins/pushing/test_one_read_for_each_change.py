@@ -7,9 +7,9 @@ from contextlib import ExitStack, closing
 from dataclasses import replace
 
 import pytest
-from agent_world import running_agent, socket_directory
-from origin_server import OriginServer
-from origin_world import NAME, quick_world
+from fleet.agent_world import running_agent, socket_directory
+from origins.origin_server import OriginServer
+from origins.origin_world import NAME, quick_world
 from waiting import wait_until
 
 from peer.content.pieces import Span

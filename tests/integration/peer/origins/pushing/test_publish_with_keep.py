@@ -3,11 +3,11 @@
 from contextlib import ExitStack
 
 import pytest
-from agent_world import running_agent, socket_directory
 from click.testing import CliRunner
+from fleet.agent_world import running_agent, socket_directory
 from machine_client import MachineClient
-from origin_world import NAME, quick_world
-from registries import Registry
+from origins.origin_world import NAME, quick_world
+from origins.registries import Registry
 from waiting import wait_until
 
 from peer.origins import api as publishing

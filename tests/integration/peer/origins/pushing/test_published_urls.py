@@ -4,7 +4,7 @@ import random
 from dataclasses import replace
 
 import pytest
-from origin_world import NAME, quick_world
+from origins.origin_world import NAME, quick_world
 
 from peer import NoSource
 from peer.fleet.pushing.request import PushRequest

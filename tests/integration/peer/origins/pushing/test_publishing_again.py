@@ -5,9 +5,9 @@ from contextlib import ExitStack, contextmanager
 from unittest.mock import Mock
 
 import pytest
-from agent_world import running_agent, socket_directory
-from origin_world import NAME, quick_world
-from registries import Registry
+from fleet.agent_world import running_agent, socket_directory
+from origins.origin_world import NAME, quick_world
+from origins.registries import Registry
 from waiting import wait_until
 
 from bench.harness.hub import FakeHub

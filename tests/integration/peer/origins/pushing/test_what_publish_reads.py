@@ -13,9 +13,9 @@ from contextlib import closing
 from dataclasses import replace
 
 import pytest
-from agent_world import running_agent, socket_directory
+from fleet.agent_world import running_agent, socket_directory
 from fsspec.asyn import AsyncFileSystem
-from origin_world import NAME, quick_world
+from origins.origin_world import NAME, quick_world
 from waiting import LIMIT_S, wait_until
 
 from peer import Peer

@@ -12,9 +12,9 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from agent_world import running_agent, socket_directory
 from asker import Asker
 from certified_client import CertifiedPeers
+from fleet.agent_world import running_agent, socket_directory
 from machine_client import MachineClient
 from peer_limits import be_patient
 from peer_world import QUICK

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import pytest
+from fleet.kubernetes_api import NAMES, admit, api, look, open_roles, server  # noqa: F401
 from joining_driver import WAIT_S, founded, free_addresses, host, node  # noqa: F401 a fixture
-from kubernetes_api import NAMES, admit, api, look, open_roles, server  # noqa: F401
 from waiting import wait_until
 
 from tracker_raft.client.trust.joining import join_cluster

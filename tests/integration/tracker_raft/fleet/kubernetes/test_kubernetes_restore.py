@@ -11,8 +11,8 @@ from contextlib import ExitStack, closing
 from types import SimpleNamespace
 
 import pytest
+from fleet.kubernetes_api import METRICS, NAMES, admit, api, server  # noqa: F401 fixtures
 from joining_driver import WAIT_S, aged, founded, free_addresses, node, works
-from kubernetes_api import METRICS, NAMES, admit, api, server  # noqa: F401 fixtures
 from waiting import wait_until
 
 from tracker_raft.admin.backup.regular import BackupDirectory

@@ -6,8 +6,7 @@ from dataclasses import replace
 
 import pytest
 from click.testing import CliRunner
-from joining_driver import aged, founded, host, works  # noqa: F401 host is a fixture
-from kubernetes_api import (
+from fleet.kubernetes_api import (
     METRICS,
     NAMES,
     admit,
@@ -15,8 +14,9 @@ from kubernetes_api import (
     look,
     open_roles,
 )
-from kubernetes_api import api as api
-from kubernetes_api import server as server
+from fleet.kubernetes_api import api as api
+from fleet.kubernetes_api import server as server
+from joining_driver import aged, founded, host, works  # noqa: F401 host is a fixture
 
 from tracker_raft.cli.access import invite
 from tracker_raft.client.transport.deadline import Deadline

@@ -4,7 +4,7 @@ import errno
 import os
 
 import pytest
-from core_host import Host
+from fleet.core_host import Host
 from in_memory import tmp_path as tmp_path
 
 from peer.fleet.agent import ownership

@@ -3,7 +3,7 @@
 import errno
 
 import pytest
-from core_host import Host
+from fleet.core_host import Host
 from in_memory import tmp_path as tmp_path
 
 from peer.files.destination import NoSpace, explained

@@ -4,8 +4,8 @@ import logging
 from types import SimpleNamespace
 
 import pytest
+from fleet.switched_server import HAS, Server
 from in_memory import tmp_path as tmp_path
-from switched_server import HAS, Server
 from virtual_runner import Pending
 
 from peer.fleet.agent.reconciler import SOURCELESS_S

@@ -2,7 +2,7 @@
 
 import threading
 
-from content_store_driver import put, random_file
+from fleet.content_store_driver import put, random_file
 
 from peer.fleet.agent.serving import StoreServing
 from peer.fleet.agent.wakeups import Wakeups

@@ -4,7 +4,7 @@ import os
 from contextlib import contextmanager
 
 import pytest
-from core_host import Host
+from fleet.core_host import Host
 from in_memory import tmp_path as tmp_path
 
 from peer.fleet.agent.heartbeat import LEASE_S

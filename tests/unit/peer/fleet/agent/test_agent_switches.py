@@ -3,8 +3,8 @@
 import errno
 
 import pytest
+from fleet.switched_server import FAILED, HAS, Server
 from in_memory import tmp_path as tmp_path
-from switched_server import FAILED, HAS, Server
 
 from peer.fleet.store.disk import DISK
 from peer.fleet.store.local.bindings import Bindings

@@ -6,7 +6,7 @@ from collections import Counter
 from types import SimpleNamespace
 
 import pytest
-from core_host import Host
+from fleet.core_host import Host
 from in_memory import tmp_path as tmp_path
 
 from peer.fleet.agent import copy_reports, stalls

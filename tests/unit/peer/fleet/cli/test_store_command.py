@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 from click.testing import CliRunner, Result
-from content_store_driver import put, random_file, stored_files
+from fleet.content_store_driver import put, random_file, stored_files
 
 from peer.cli.group import main
 from peer.files.scan import scan

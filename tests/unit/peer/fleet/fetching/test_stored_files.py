@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from content_store_driver import put, random_file
+from fleet.content_store_driver import put, random_file
 from machine_client import MachineClient
 
 from peer import Peer

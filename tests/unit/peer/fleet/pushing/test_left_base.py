@@ -7,7 +7,7 @@ import threading
 from types import SimpleNamespace
 
 import pytest
-from content_store_driver import random_file
+from fleet.content_store_driver import random_file
 from store_driver import PIECE
 from waiting import LIMIT_S, wait_until
 

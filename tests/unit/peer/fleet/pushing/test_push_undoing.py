@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextlib import closing
 
 import pytest
-from played_fleet import Fleet
+from fleet.played_fleet import Fleet
 
 from peer.fleet.pushing import PushRequest
 from peer.fleet.pushing.undoing import Undoing, check_cluster

@@ -10,7 +10,7 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from content_store_driver import put, random_file, stored_files
+from fleet.content_store_driver import put, random_file, stored_files
 from store_driver import PIECE, make_tree
 from waiting import LIMIT_S
 

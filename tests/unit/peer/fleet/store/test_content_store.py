@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from content_store_driver import check_store, put, random_file, rot, stored_files
+from fleet.content_store_driver import check_store, put, random_file, rot, stored_files
 from store_driver import PIECE, fill, listing, make_tree, store_for
 
 from peer.content.manifest import content_id

@@ -8,7 +8,7 @@ import os
 from pathlib import Path
 
 import pytest
-from content_store_driver import check_store, put, random_file
+from fleet.content_store_driver import check_store, put, random_file
 from store_driver import PIECE, listing, make_tree
 
 from peer.files.scan import scan

@@ -5,7 +5,7 @@ import itertools
 from random import Random
 
 import pytest
-from faulty_disk import FaultyDisk, PowerCut
+from fleet.faulty_disk import FaultyDisk, PowerCut
 
 from peer.fleet.store.disk import DISK, Link
 

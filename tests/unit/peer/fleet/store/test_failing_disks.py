@@ -6,8 +6,8 @@ from contextlib import suppress
 from pathlib import Path
 
 import pytest
-from content_store_driver import check_store, put, random_file, rot
-from faulty_disk import FaultyDisk, PowerCut
+from fleet.content_store_driver import check_store, put, random_file, rot
+from fleet.faulty_disk import FaultyDisk, PowerCut
 from in_memory import tmp_path as tmp_path
 from store_driver import PIECE, make_tree
 

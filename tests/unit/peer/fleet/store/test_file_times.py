@@ -4,7 +4,7 @@ import os
 from pathlib import Path
 
 import pytest
-from content_store_driver import put, stored_files
+from fleet.content_store_driver import put, stored_files
 from store_driver import PIECE
 
 from peer.files.scan import scan

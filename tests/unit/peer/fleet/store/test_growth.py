@@ -3,8 +3,8 @@
 import os
 
 import pytest
-from content_store_driver import put, random_file
-from faulty_disk import FaultyDisk
+from fleet.content_store_driver import put, random_file
+from fleet.faulty_disk import FaultyDisk
 
 from peer.content.manifest import content_id
 from peer.fleet.store import ContentStore

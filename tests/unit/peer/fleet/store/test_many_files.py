@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from content_store_driver import check_store, put, rot, stored_files
+from fleet.content_store_driver import check_store, put, rot, stored_files
 from store_driver import fill, store_for
 
 from peer.content.manifest import content_id

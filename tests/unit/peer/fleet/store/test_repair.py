@@ -5,7 +5,7 @@ import os
 from pathlib import Path
 
 import pytest
-from content_store_driver import check_store, put, random_file, rot
+from fleet.content_store_driver import check_store, put, random_file, rot
 from store_driver import PIECE, fill, store_for
 
 from peer.files.scan import scan

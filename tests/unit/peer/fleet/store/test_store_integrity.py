@@ -8,7 +8,7 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from content_store_driver import check_store, put, random_file, rot, stored_files
+from fleet.content_store_driver import check_store, put, random_file, rot, stored_files
 from store_driver import PIECE, listing, make_tree
 
 from peer.content.manifest import content_id

@@ -5,8 +5,8 @@ from __future__ import annotations
 import errno
 from pathlib import Path
 
-from content_store_driver import put, random_file, rot, stored_files
-from faulty_disk import FaultyDisk
+from fleet.content_store_driver import put, random_file, rot, stored_files
+from fleet.faulty_disk import FaultyDisk
 from store_driver import PIECE
 from waiting import wait_until
 

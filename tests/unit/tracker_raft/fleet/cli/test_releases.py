@@ -6,8 +6,8 @@ import json
 from pathlib import Path
 
 import pytest
+from fleet.played_fleet import run, start
 from machine_driver import publish
-from played_fleet import run, start
 
 from peer.fleet.fetching.bad_releases import warn_of_bad_release
 from peer.fleet.pushing.undoing import check_cluster

@@ -4,7 +4,7 @@ import json
 from dataclasses import replace
 
 import pytest
-from played_fleet import run, start
+from fleet.played_fleet import run, start
 
 from peer.fleet.pushing.decisions import Step, Waiting
 from tracker_raft import BadRequest, Presence, RolloutState

@@ -6,8 +6,8 @@ import json
 
 import pytest
 from advice import follow
+from fleet.played_fleet import run, start
 from machine_driver import content
-from played_fleet import run, start
 
 from peer.cli import names
 from peer.cli.dropped_versions import announcing_dropped

@@ -4,8 +4,8 @@ from types import SimpleNamespace
 
 import msgpack
 import pytest
+from fleet.played_fleet import Fleet
 from machine_driver import publish
-from played_fleet import Fleet
 
 from tracker_raft import RolloutFailed
 from tracker_raft.fleet.client import rollout_pages

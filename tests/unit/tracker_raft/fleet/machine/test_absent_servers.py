@@ -1,7 +1,7 @@
 """Absence is no evidence, and a host that a release took out of service stays counted."""
 
 import pytest
-from rollout_driver import BARE, NAME, Hosts
+from fleet.rollout_driver import BARE, NAME, Hosts
 
 from tracker_raft.fleet.machine.copies.conditions import AWAY_MS
 from tracker_raft.fleet.protocol.releases import RELEASES_KEPT

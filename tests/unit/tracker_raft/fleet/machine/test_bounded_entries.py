@@ -3,9 +3,9 @@
 from collections import Counter
 
 import pytest
-from copy_fleet import Fleet
+from fleet.copy_fleet import Fleet
+from fleet.rollout_driver import BARE, NAME, Hosts
 from machine_driver import content
-from rollout_driver import BARE, NAME, Hosts
 
 from tracker_raft.fleet.client.calls.placements import rollout_host, rollout_of
 from tracker_raft.fleet.client.verdict import Status, judge

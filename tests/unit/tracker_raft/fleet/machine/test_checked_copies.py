@@ -3,10 +3,10 @@
 from types import SimpleNamespace
 
 import pytest
-from copy_fleet import Fleet
+from fleet.copy_fleet import Fleet
+from fleet.placement_driver import place
 from machine_driver import content
 from manual_loop import Loop
-from placement_driver import place
 
 from tracker_raft.fleet.server.assignments import AssignmentBoard
 from tracker_raft.protocol import commands as ops

@@ -4,8 +4,8 @@ from hashlib import sha256
 
 import msgpack
 import pytest
-from copy_fleet import HOUR_MS, Fleet
-from copy_logs import PEERS, random_log
+from fleet.copy_fleet import HOUR_MS, Fleet
+from fleet.copy_logs import PEERS, random_log
 from machine_driver import Driver, content
 
 from tracker_raft.config import MachineLimits

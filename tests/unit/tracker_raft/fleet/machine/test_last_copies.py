@@ -1,8 +1,8 @@
 """When an agent may evict the last copy of a version."""
 
 import pytest
+from fleet.rollout_driver import BARE, Hosts
 from machine_driver import content, publish
-from rollout_driver import BARE, Hosts
 
 from tracker_raft.fleet.machine.copies.eviction import NAMES_MAX
 from tracker_raft.protocol import commands as ops

@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 from audited_machine import ANN, BOB, Audited
+from fleet.placement_driver import BOSS, LEASE_MS, assigned, place, report, unplace
 from machine_driver import Driver, content, join, publish
-from placement_driver import BOSS, LEASE_MS, assigned, place, report, unplace
 
 from tracker_raft.config import MachineLimits, WireLimits
 from tracker_raft.fleet.machine import placements

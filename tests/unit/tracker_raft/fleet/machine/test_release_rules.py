@@ -6,8 +6,8 @@ from __future__ import annotations
 import msgpack
 import pytest
 from audited_machine import ANN, BOB, Audited
+from fleet.rollout_driver import BARE, LONG_MS, NAME, Hosts
 from machine_driver import content, publish
-from rollout_driver import BARE, LONG_MS, NAME, Hosts
 
 from tracker_raft.config import MachineLimits, WireLimits
 from tracker_raft.errors import Damaged

@@ -2,7 +2,7 @@
 
 import pytest
 from audited_machine import ANN, BOB, Audited
-from rollout_driver import Hosts
+from fleet.rollout_driver import Hosts
 
 from tracker_raft.protocol import commands as ops
 

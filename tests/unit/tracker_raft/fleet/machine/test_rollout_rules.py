@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 from audited_machine import Audited
+from fleet.rollout_driver import BARE, NAME, Hosts
 from machine_driver import publish
-from rollout_driver import BARE, NAME, Hosts
 
 from tracker_raft.fleet.machine.copies.conditions import AWAY_MS
 from tracker_raft.fleet.machine.rollouts.transitions import INTERRUPTED, SILENT

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import pytest
+from fleet.rollout_driver import BARE, NAME, Hosts
 from machine_driver import content, publish
-from rollout_driver import BARE, NAME, Hosts
 
 from tracker_raft.protocol import commands as ops
 

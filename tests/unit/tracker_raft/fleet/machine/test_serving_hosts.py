@@ -1,7 +1,7 @@
 """The limit protects servers that serve, and the way back is short."""
 
 import pytest
-from rollout_driver import BARE, Hosts
+from fleet.rollout_driver import BARE, Hosts
 
 from tracker_raft.protocol import commands as ops
 

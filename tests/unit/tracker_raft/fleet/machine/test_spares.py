@@ -3,9 +3,9 @@
 import random
 
 import pytest
-from copy_fleet import Fleet
+from fleet.copy_fleet import Fleet
+from fleet.rollout_driver import NAME, Hosts
 from machine_driver import content, publish
-from rollout_driver import NAME, Hosts
 
 from tracker_raft.fleet.machine.copies.spares import BURST, MARK_MS, PATIENCE_MS
 from tracker_raft.machine import TrackerMachine

@@ -5,9 +5,9 @@ from __future__ import annotations
 import msgpack
 import pytest
 from audited_machine import ANN, BOB, Audited
+from fleet.placement_driver import BOSS
+from fleet.rollout_driver import NAME, Hosts
 from machine_driver import content, publish
-from placement_driver import BOSS
-from rollout_driver import NAME, Hosts
 
 from tracker_raft.config import MachineLimits, WireLimits
 from tracker_raft.errors import Damaged, NotFound

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 from audited_machine import Audited, pages
+from fleet.placement_driver import assigned, place, report, unplace
 from machine_driver import Driver, publish
-from placement_driver import assigned, place, report, unplace
 
 from tracker_raft.machine import TrackerMachine
 from tracker_raft.versions import RAISE_VERSION

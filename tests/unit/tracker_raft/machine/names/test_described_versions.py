@@ -3,9 +3,9 @@
 from dataclasses import replace
 
 import pytest
+from fleet.rollout_driver import BARE, Hosts
 from machine_client import MachineClient
 from machine_driver import Driver, content, join, publish
-from rollout_driver import BARE, Hosts
 from signer import Signer
 
 from tracker_raft.errors import Damaged

@@ -1,0 +1,1 @@
+"""Drivers of agents, stores, pushes, rollouts, servers that follow, and Kubernetes."""

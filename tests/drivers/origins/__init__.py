@@ -1,0 +1,1 @@
+"""Stand-ins for origins, and the peers that read them."""
