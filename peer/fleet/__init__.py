@@ -17,4 +17,5 @@ From the lowest layer up:
 
 Agents and servers share two modules. :mod:`.lagging` chooses the version that a slow one finishes,
 and :mod:`.loads` says which versions the servers of this process are loading.
+:mod:`.own_changes` says which look-ups this process has outdated by a push.
 """

@@ -120,6 +120,10 @@ SUCCESSORS: Final = {
     "tracker_raft.protocol.origins": "tracker_raft.origins.protocol.operations",
     "tracker_raft.server.mirror_use": "tracker_raft.origins.mirror_counts",
     "tracker_raft.settings.switches": "tracker_raft.fleet.switch_settings",
+    "peer.content.edits": "peer.fleet.pushing.edits",
+    "peer.support.own_changes": "peer.fleet.own_changes",
+    "tracker_raft.support.http.conditions": "peer.gateways.http.conditions",
+    "tracker_raft.support.system.disk_traffic": "peer.fleet.store.disk_traffic",
     # The paths of 0.8.0.
     "peer.support.at_exit": "tracker_raft.support.system.at_exit",
     "peer.transfer.download.last_resort": "peer.transfer.origin.last_resort",

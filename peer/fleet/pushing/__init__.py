@@ -19,6 +19,7 @@ Each step is idempotent, so an interrupted push is repeated from its start.
 * :mod:`staged`: its version at the trackers, as a transaction
 * :mod:`unstaged`: the same for older trackers, and for a version that exists
 * :mod:`based`: a push that adds to a version which this machine lacks
+* :mod:`edits`: how its changes go into a manifest (pure)
 * :mod:`merging`: what such a job publishes, and when it conflicts (pure)
 * :mod:`bare_name`: what it may take from the bare name (pure)
 * :mod:`surroundings`: what it reads about other versions

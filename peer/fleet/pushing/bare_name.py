@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from peer.content.edits import Files
+from peer.fleet.pushing.edits import Files
 from peer.fleet.pushing.request import PushRequest
 from tracker_raft.errors import Conflict
 from tracker_raft.fleet.protocol.jobs import Lineage

@@ -16,13 +16,13 @@ from contextlib import ExitStack, suppress
 from dataclasses import replace
 from typing import Final, NamedTuple
 
-from peer.content.edits import Edits, files_of, matching
 from peer.content.manifest import Kind, Manifest
 from peer.files.destination import explained
 from peer.files.listing import SourceFile
 from peer.files.scan import Scanned, share_name
 from peer.fleet.pushing.base_copies import BaseCopies
 from peer.fleet.pushing.decisions import POLL_S
+from peer.fleet.pushing.edits import Edits, files_of, matching
 from peer.fleet.pushing.interfaces import PushingPeer
 from peer.fleet.pushing.merging import NOTHING, FirstTry, Merge, Named
 from peer.fleet.pushing.request import NotPushed, PushRequest

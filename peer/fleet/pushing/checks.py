@@ -8,7 +8,6 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from typing import Final, NamedTuple
 
-from peer.content.edits import files_of
 from peer.content.manifest import Manifest
 from peer.files.listing import Listing
 from peer.files.mistakes import IGNORE_FILE
@@ -18,6 +17,7 @@ from peer.fleet.pushing.decisions import (
     some_refuse_strangers,
     too_small,
 )
+from peer.fleet.pushing.edits import files_of
 from peer.fleet.pushing.interfaces import PushingPeer
 from peer.fleet.pushing.request import NotPushed, PushRequest
 from peer.fleet.pushing.restarts import expected

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from peer.content.edits import Edits, files_of
+from peer.fleet.pushing.edits import Edits, files_of
 from peer.fleet.pushing.interfaces import PushingPeer
 from peer.trackers import is_outage
 from peer.transfer.download.downloader import Cancelled

@@ -25,8 +25,8 @@ from typing import Final, NamedTuple, Protocol
 
 import msgpack
 
-from peer.content.edits import Edits, Files, files_of, first_difference
 from peer.content.manifest import Manifest
+from peer.fleet.pushing.edits import Edits, Files, files_of, first_difference
 from peer.fleet.pushing.request import PushRequest
 from tracker_raft.errors import Conflict
 from tracker_raft.fleet.protocol.jobs import Lineage
@@ -60,7 +60,7 @@ class FirstTry(NamedTuple):
     seen: Mapping[str, bytes]
     """The content that each reference had."""
     paths: bytes
-    """The :meth:`~peer.content.edits.Edits.paths_hash` of its base."""
+    """The :meth:`~peer.fleet.pushing.edits.Edits.paths_hash` of its base."""
     published: Collection[str] = ()
     """Its references, if a try was published and not undone by the job."""
     result: bytes = b""

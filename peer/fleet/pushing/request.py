@@ -7,11 +7,11 @@ from collections.abc import Mapping, Sequence
 from dataclasses import field
 from typing import Final, NamedTuple
 
-from peer.content.edits import Edits
 from peer.content.file_filter import compile_patterns
 from peer.content.manifest import Manifest
 from peer.files.scan import share_name
 from peer.files.selection import Selection
+from peer.fleet.pushing.edits import Edits
 from tracker_raft.client import Rollout, RolloutHost, Undone
 from tracker_raft.errors import BadRequest, P2PError
 from tracker_raft.fleet.client.rollout_wait import RolloutFailed, WaitFailure

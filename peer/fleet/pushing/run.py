@@ -22,6 +22,7 @@ from peer.files.scan import HashProgress, Scanned, hashed
 from peer.fleet.agent_socket.connection import AgentFailed, OptionalAgent
 from peer.fleet.agent_socket.location import sockets_of
 from peer.fleet.delta import pushed_files
+from peer.fleet.own_changes import moment, note_push
 from peer.fleet.pushing import checks, ownership, rollouts
 from peer.fleet.pushing.based import BasedRelease
 from peer.fleet.pushing.decisions import (
@@ -55,7 +56,6 @@ from peer.fleet.pushing.staged import Terms, Transaction, push_rules
 from peer.fleet.pushing.undoing import Undoing, check_cluster
 from peer.fleet.pushing.unstaged import Unstaged
 from peer.fleet.store.arrivals import REHASHED_BYTES_MAX
-from peer.support.own_changes import moment, note_push
 from peer.support.scratch import scratch_directory
 from peer.tasks import Cancel
 from peer.tasks.foreign import interrupted_after

@@ -7,9 +7,9 @@ from contextlib import suppress
 from functools import cache, cached_property
 from typing import Final
 
-from peer.content.edits import Edits, Files, files_of
 from peer.content.manifest import Manifest
 from peer.fleet.pushing import bare_name, suspects
+from peer.fleet.pushing.edits import Edits, Files, files_of
 from peer.fleet.pushing.interfaces import PushingPeer
 from peer.fleet.pushing.past_moves import changes_of, has_passed, was_tagged
 from peer.fleet.pushing.request import PushRequest

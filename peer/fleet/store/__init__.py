@@ -32,6 +32,7 @@ Modules, in reading order
    chooses among the others. :mod:`.reserve` reads the setting, and :mod:`.refusal` says why there
    is no room. All are pure. :mod:`.consent` agrees the choice with the trackers.
 3. :mod:`.disk` is the one way to the disk, and :mod:`.under_way` lists the calls that wait for it.
+   :mod:`.disk_traffic` tells a busy disk from one that hangs.
 4. :mod:`.inventory` reads what is stored, :mod:`.catalog` keeps that in memory, and :mod:`.pieces`
    finds the parts that a fetch can reuse. :mod:`.watch` wakes loops when the store has changed.
 5. :mod:`.arrivals` adds contents, :mod:`.room` makes space for them, and :mod:`.changes` removes

@@ -21,12 +21,12 @@ from fsspec.utils import isfilelike
 
 from peer.api import PeerSettings
 from peer.files.delivery import whole_file
+from peer.fleet.own_changes import outdate
 from peer.gateways.fsspec.connections import Connection, connect
 from peer.gateways.fsspec.errors import as_os_errors, os_error
 from peer.gateways.fsspec.file import P2PFile
 from peer.gateways.fsspec.names import Info, Names, VersionEntry
 from peer.gateways.holds import VersionGone
-from peer.support.own_changes import outdate
 from tracker_raft.support.arguments import Duration, checked, in_seconds
 
 EXPIRY_S: Final = 10.0

@@ -14,11 +14,11 @@ from typing import Any, Final, NamedTuple
 from peer.content.tree import FileTree, is_one_file
 from peer.fetching.resolver import Resolved
 from peer.fleet.loads import LOADS
+from peer.fleet.own_changes import is_outdated, last_push, moment
 from peer.gateways.fsspec.scans import Scans
 from peer.gateways.holds import is_freed
 from peer.node import Peer, opener_of
 from peer.reading.references import meanings
-from peer.support.own_changes import is_outdated, last_push, moment
 from tracker_raft.errors import BadRequest, NotFound, P2PError
 from tracker_raft.protocol.commands import FileRecord, parse_content_hex
 from tracker_raft.support.bounded import drop_oldest
@@ -67,7 +67,7 @@ class VersionEntry:
 class _LookUp(NamedTuple):
     found: Resolved | None
     asked: int
-    """The moment (:mod:`peer.support.own_changes`) at which it began."""
+    """The moment (:mod:`peer.fleet.own_changes`) at which it began."""
     until_s: float
 
 

@@ -25,8 +25,8 @@ from dataclasses import dataclass, field
 from typing import Final
 from weakref import WeakKeyDictionary
 
+from peer.fleet.own_changes import is_outdated_on_request, last_push, moment
 from peer.gateways.holds import BEHIND_S, PAUSE_S, Hold, VersionGone
-from peer.support.own_changes import is_outdated_on_request, last_push, moment
 from peer.transfer.download.request import Resolved
 from tracker_raft.support.bounded import drop_oldest
 from tracker_raft.support.output.last_resort import always_heard

@@ -10,6 +10,7 @@ from functools import partial
 from typing import Final, Protocol, TypeVar
 
 from peer.fetching.resolver import Resolved
+from peer.gateways.http.conditions import Outcome, evaluate
 from peer.support.boundary import BOUNDARY
 from peer.tasks import Pool, Scope
 from tracker_raft.errors import (
@@ -21,7 +22,6 @@ from tracker_raft.errors import (
     Refused,
     Unavailable,
 )
-from tracker_raft.support.http.conditions import Outcome, evaluate
 from tracker_raft.support.http.connection import HttpConnection
 from tracker_raft.support.http.messages import Part, Request, Response, part_of, said
 from tracker_raft.support.http.port import DATA, Handler

@@ -7,7 +7,6 @@ In the order to read it:
 * :mod:`connection`: one connection: h11 decodes its requests
 * :mod:`port`: the port: how many connections there may be, and when their requests are answered
 * :mod:`documents`: a document that is made at most once a second, whoever asks
-* :mod:`conditions`: conditional GET and HEAD requests. Pure
 * :mod:`streams`: server-sent events
 * :mod:`metrics`, :mod:`exposition`: a table of metrics, and its text for Prometheus
 

@@ -20,7 +20,6 @@
 * :mod:`this_machine`: its name, and what tells one start of it from the next
 * :mod:`process_start`: when a process started; :mod:`write_watch`: notices writes to a file
 * :mod:`directory_watch`: waits for changes in directories; :mod:`inotify`: the calls of both
-* :mod:`disk_traffic`: how much the kernel has written to a disk
 * :mod:`syscalls`: system calls that may be missing, with fallbacks
 * :mod:`durable`: sync a directory; :mod:`tasks`: background tasks that are restarted
 

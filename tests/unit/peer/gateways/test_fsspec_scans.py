@@ -7,8 +7,8 @@ from types import SimpleNamespace
 
 import pytest
 
+from peer.fleet import own_changes
 from peer.gateways.holds import BEHIND_S, PAUSE_S, VersionGone
-from peer.support import own_changes
 from peer.transfer.download.request import Resolved
 
 scans = pytest.importorskip("peer.gateways.fsspec.scans")

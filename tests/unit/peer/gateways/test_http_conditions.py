@@ -2,7 +2,7 @@
 
 import pytest
 
-from tracker_raft.support.http.conditions import Outcome, evaluate
+from peer.gateways.http.conditions import Outcome, evaluate
 
 DATE = "Sat, 29 Oct 1994 19:43:31 GMT"
 

@@ -3,7 +3,7 @@
 import mmap
 import os
 
-from tracker_raft.support.system import disk_traffic
+from peer.fleet.store import disk_traffic
 
 
 def test_the_device_counts_or_else_the_machine_or_else_nothing(tmp_path, monkeypatch):

@@ -2,8 +2,8 @@
 
 import pytest
 
-from peer.content.edits import Edits, files_of
 from peer.content.manifest import FileEntry, Kind, Manifest
+from peer.fleet.pushing.edits import Edits, files_of
 from tracker_raft.errors import Conflict
 
 
