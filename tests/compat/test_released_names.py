@@ -7,6 +7,7 @@ import pytest
 from releases import PROGRAMS_OF, ROOT, Release
 
 SCRIPT = Path(__file__).with_name("surface_script.py")
+PICKLES = Path(__file__).with_name("pickles_script.py")
 
 
 def conflicts(earlier, later):
@@ -37,3 +38,13 @@ def test_nothing_that_was_released_is_gone(commit, tmp_path):
     released -= set(filter(re.compile(r"tracker_raft\.Cluster\.\w+\(timeout_s=").match, released))
     names = [line.split()[1] for line in released if line.startswith("export ")]
     assert sorted(released - surface(Release(ROOT, tmp_path), *names)) == []
+
+
+@pytest.mark.full
+def test_the_pickles_of_0_9_0_load(tmp_path):
+    old = Release.of("58b704a6", tmp_path)
+    with old.cluster("data", trackers=1), old.serving("agent", "--store", "store"):
+        written = old.python(PICKLES, "dump", "pickles").splitlines()
+    assert {"Rollout", "NotPushed", "RolloutHost"} <= set(written)
+    assert written[0].startswith("Pushed(")
+    assert Release(ROOT, tmp_path).python(PICKLES, "load", "pickles").splitlines() == written
