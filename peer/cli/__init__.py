@@ -4,7 +4,7 @@
   :mod:`search`: ``ls --match``.
 * :mod:`share`. :mod:`transfer`: ``get`` and ``downloads``. :mod:`piping`: ``get -o -``.
   :mod:`follow`. :mod:`uninstalling`. :mod:`demo`.
-* :mod:`doctor`: adds the checks of this host's agent to ``doctor``.
+* :mod:`chaos`: runs a campaign of :mod:`tracker_raft.testing`, with the fleet's releases.
 * :mod:`options`, :mod:`checks`: common options and checks of arguments.
 * :mod:`display`, :mod:`bar`: progress. :mod:`status_files`: running downloads.
   :mod:`served`: waits while files are served.

@@ -23,9 +23,9 @@ _ROWS: Final = (
     (Task.HOSTS, "peer.fleet.cli.store", "store"),
     (Task.OTHER, "peer.cli.demo", "demo"),
     (Task.OTHER, "peer.cli.uninstalling.command", "uninstall"),
-    (Task.OTHER, "tracker_raft.testing.command", "chaos"),
+    (Task.OTHER, "peer.cli.chaos", "chaos"),
     *cluster_cli.ROWS,
-    (Task.INSPECT, "peer.cli.doctor", "doctor"),  # replaces the one that knows no agent
+    (Task.INSPECT, "peer.fleet.cli.doctor", "doctor"),  # replaces the one that knows no agent
 )
 
 

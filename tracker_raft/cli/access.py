@@ -12,7 +12,6 @@ from datetime import UTC, datetime
 import click
 
 from tracker_raft.cli.common import APP, emit_json, json_option
-from tracker_raft.cli.host_keys import ID_CHARS, HostKeys
 from tracker_raft.cli.selection import (
     cluster_meant,
     trackers_option,
@@ -26,6 +25,7 @@ from tracker_raft.client.trust.joining import Joined
 from tracker_raft.client.trust.this_user import join_as_user
 from tracker_raft.config import ID_RULE, NODE_ID, Address, MachineLimits
 from tracker_raft.errors import BadRequest, Conflict, LocalError
+from tracker_raft.fleet.cli.host_keys import ID_CHARS, HostKeys
 from tracker_raft.identity.join_line import ADDRESSES_MAX, TEXT_CHARS_MAX, JoinLine, secret_in
 from tracker_raft.identity.signer_trust import SignerTrust
 from tracker_raft.protocol.access import TOKEN_TTL_MAX_MS, AccessRole

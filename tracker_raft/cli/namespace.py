@@ -10,12 +10,12 @@ import click
 
 from tracker_raft.cli import publishers
 from tracker_raft.cli.common import APP, emit_json, json_option
-from tracker_raft.cli.host_keys import ID_CHARS
 from tracker_raft.cli.publishers import signed_by_option
 from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.client import RequestedRole, TrackerClient
 from tracker_raft.client.trust.listing import is_key
 from tracker_raft.errors import BadRequest
+from tracker_raft.fleet.cli.host_keys import ID_CHARS
 from tracker_raft.origins.shared_layers import close_mirror
 from tracker_raft.protocol.commands import NamespaceRole
 from tracker_raft.support.output.hints import quoted_command

@@ -8,12 +8,12 @@ from typing import Any
 import click
 
 from tracker_raft.cli.common import APP
-from tracker_raft.cli.host_keys import ID_CHARS
 from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.client import TrackerClient
 from tracker_raft.client.features import if_supported, is_too_old
 from tracker_raft.client.trust.listing import is_key
 from tracker_raft.errors import BadRequest, NotFound
+from tracker_raft.fleet.cli.host_keys import ID_CHARS
 from tracker_raft.protocol.commands import NamespaceRole, PublisherList
 from tracker_raft.support.output.printing import echo
 

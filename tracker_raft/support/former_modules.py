@@ -23,7 +23,9 @@ SUCCESSORS: Final = {
     # The paths of 0.9.0.
     **_moved("agent pushing store", out_of="peer", into="peer.fleet"),
     **_moved(
-        "agent background path push store store_reasons", out_of="peer.cli", into="peer.fleet.cli"
+        "agent background doctor path push store store_reasons",
+        out_of="peer.cli",
+        into="peer.fleet.cli",
     ),
     **_moved(
         "agent_file bad_releases early_copy host lapsed_links short_ids stored_file through_agent",
@@ -50,7 +52,7 @@ SUCCESSORS: Final = {
         into="tracker_raft.fleet.monitoring",
     ),
     **_moved(
-        "agents_wait drain history kubernetes placements rollout",
+        "agents_wait drain history host_keys kubernetes placements rollout",
         out_of="tracker_raft.cli",
         into="tracker_raft.fleet.cli",
     ),
@@ -105,6 +107,7 @@ SUCCESSORS: Final = {
     "peer.cli.gateways": "peer.gateways.cli.options",
     "peer.cli.hub": "peer.gateways.cli.hub",
     "peer.cli.origins": "peer.origins.cli",
+    "peer.cli.uninstalling.last_copies": "peer.fleet.cli.last_copies",
     "peer.fetching.bound_names": "peer.origins.bound_names",
     "peer.reading.keeping": "peer.fleet.fetching.keeping",
     "peer.transfer.origin": "peer.origins",
@@ -124,6 +127,7 @@ SUCCESSORS: Final = {
     "peer.support.own_changes": "peer.fleet.own_changes",
     "tracker_raft.support.http.conditions": "peer.gateways.http.conditions",
     "tracker_raft.support.system.disk_traffic": "peer.fleet.store.disk_traffic",
+    "tracker_raft.testing.command": "peer.cli.chaos",
     # The paths of 0.8.0.
     "peer.support.at_exit": "tracker_raft.support.system.at_exit",
     "peer.transfer.download.last_resort": "peer.transfer.origin.last_resort",

@@ -33,8 +33,8 @@ Modules, in reading order
 3. :mod:`.schedule` draws a schedule, and :mod:`.chaos` runs it beside a test. :mod:`.timeline`
    records what happened when.
 4. :mod:`.linearizability` records a history and checks it.
-5. :mod:`.command` starts a :mod:`.campaign`. Meanwhile :mod:`.workload` keeps the trackers busy
-   with clients of :mod:`.recorded_client`, and :mod:`.transfers` shares and fetches files.
+5. :mod:`.campaign` carries out ``p2p-cluster chaos``. Meanwhile :mod:`.workload` keeps the trackers
+   busy with clients of :mod:`.recorded_client`, and :mod:`.transfers` shares and fetches files.
    :mod:`.footprint` measures the trackers.
 6. :mod:`.evidence` judges the run. :mod:`.replay` checks each answer against the log,
    :mod:`.resources` looks for growth, and :mod:`.report` writes the result as HTML.

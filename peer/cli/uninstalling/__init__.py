@@ -4,7 +4,7 @@
 * :mod:`survey`: finds everything that this user has on this machine.
 * :mod:`items`: a group of files that are ours; measures and removes it.
 * :mod:`layouts`: which entries of a store, a cluster or a user directory are ours.
-* :mod:`last_copies`: asks the trackers what would be lost.
+* :mod:`peer.fleet.cli.last_copies`: asks the trackers what would be lost.
 * :mod:`remains`: what the command leaves, and how to remove that.
 
 Rules

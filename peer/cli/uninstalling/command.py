@@ -76,8 +76,8 @@ def uninstall(
 ) -> None:
     # Imported here: '--help' imports every command.
     from peer.cli.uninstalling import layouts, remains
-    from peer.cli.uninstalling.last_copies import warnings_for
     from peer.cli.uninstalling.survey import survey
+    from peer.fleet.cli.last_copies import warnings_for
 
     for store in stores:
         if store.exists() and (owner := store.stat().st_uid) != os.geteuid():

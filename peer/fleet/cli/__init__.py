@@ -2,4 +2,9 @@
 
 Each has the module of its name. :mod:`.background` has ``agent --detach`` and ``--stop``, and
 :mod:`.store_reasons` gathers why each stored version stays.
+
+Other modules add the fleet's share to a command of the core:
+
+* :mod:`.doctor` checks this host's agent.
+* :mod:`.last_copies` asks the trackers what ``uninstall`` would lose with a store.
 """

@@ -6,10 +6,10 @@ from dataclasses import replace
 import pytest
 
 import peer
-from peer.cli.doctor import diagnose_agent
 from peer.content.manifest import content_id
 from peer.files.scan import scan
 from peer.fleet.agent.dropped import DroppedVersions
+from peer.fleet.cli.doctor import diagnose_agent
 from peer.fleet.pushing.keeping import fitting, misfit
 from peer.fleet.store import ContentStore
 from peer.fleet.store.disk import Disk

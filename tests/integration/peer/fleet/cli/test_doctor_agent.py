@@ -8,8 +8,8 @@ from click.testing import CliRunner
 from fleet.agent_world import running_agent, socket_directory
 from machine_client import MachineClient
 
-from peer.cli.doctor import check_agent, diagnose_agent
 from peer.cli.group import main
+from peer.fleet.cli.doctor import check_agent, diagnose_agent
 from tracker_raft.config import Address
 from tracker_raft.settings import Settings
 

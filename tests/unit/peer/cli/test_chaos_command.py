@@ -12,9 +12,9 @@ import pytest
 from click.shell_completion import ShellComplete
 from click.testing import CliRunner, Result
 
+from peer.cli.chaos import chaos
 from tracker_raft.testing import FaultName
 from tracker_raft.testing.campaign import CampaignRun, Plan
-from tracker_raft.testing.command import chaos
 from tracker_raft.testing.evidence import Observations
 from tracker_raft.testing.linearizability import History
 from tracker_raft.testing.nemeses import by_name
