@@ -103,6 +103,7 @@ def chaos(
 ) -> None:
     from tracker_raft.cluster.launch import check_nodes
     from tracker_raft.fleet.testing.agent_nemeses import AGENT_NEMESES
+    from tracker_raft.fleet.testing.releases import Releases
     from tracker_raft.testing.campaign import CampaignRun, Plan, carry_out
     from tracker_raft.testing.chaos import new_seed
     from tracker_raft.testing.nemeses import checked
@@ -126,7 +127,7 @@ def chaos(
         path = _place(path, plan)
         echo(plan.command, err=True)
         with stopped_by_signals(), _silent_clients():
-            run, kept = carry_out(plan, lambda text: echo(text, err=True))
+            run, kept = carry_out(plan, Releases, lambda text: echo(text, err=True))
         stays = _judged(run, kept, path, as_json)
         if not stays:
             shutil.rmtree(kept, ignore_errors=True)

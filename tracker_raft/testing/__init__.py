@@ -47,8 +47,8 @@ These modules carry out the faults:
 * :mod:`.node` and :mod:`.tracker` start a tracker whose disk and clock obey :mod:`.switches`.
 * :mod:`.directories` makes temporary directories, and finds the leftovers of killed runs.
 
-:mod:`tracker_raft.fleet.testing` adds agents and their faults. Nothing else in ``tracker_raft``
-imports this package.
+:mod:`tracker_raft.fleet.testing` adds agents and their faults, which :mod:`.cluster` passes on.
+Nothing else in ``tracker_raft`` imports this package.
 """
 
 from typing import TYPE_CHECKING

@@ -9,15 +9,15 @@ from contextlib import nullcontext, suppress
 from dataclasses import asdict
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Any, Self
+from types import TracebackType
+from typing import Any, Protocol, Self
 
 from tracker_raft.errors import Damaged, NotFound, P2PError
-from tracker_raft.fleet.testing.releases import Releases
 from tracker_raft.support.structs import dataclass
 from tracker_raft.testing.chaos import Chaos
 from tracker_raft.testing.cluster import ChaosCluster
 from tracker_raft.testing.directories import remove_leftovers
-from tracker_raft.testing.evidence import Observations
+from tracker_raft.testing.evidence import Observations, Transfer
 from tracker_raft.testing.footprint import Meter, lasting_strays
 from tracker_raft.testing.linearizability import History
 from tracker_raft.testing.transfers import Transfers
@@ -90,12 +90,37 @@ class CampaignRun:
             raise Damaged(f"the run in {directory} cannot be read: {error!r}") from None
 
 
-def carry_out(plan: Plan, progress: Callable[[str], None]) -> tuple[CampaignRun, Path]:
+class ReleaseLoad(Protocol):
+    """The fleet's share of a campaign. It pushes releases to the agents during a ``with`` block."""
+
+    done: dict[str, list[Transfer]]
+    """The outcomes of its checks, by the promise that each one tests."""
+    problems: list[str]
+
+    def __enter__(self) -> Self: ...
+
+    def __exit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        trace: TracebackType | None,
+    ) -> None: ...
+
+    def check_without_trackers(self) -> None:
+        """Check, after the block, that the hosts work while all trackers are down."""
+
+
+def carry_out(
+    plan: Plan,
+    make_releases: Callable[[ChaosCluster, Callable[[], float]], ReleaseLoad],
+    progress: Callable[[str], None],
+) -> tuple[CampaignRun, Path]:
     """Carry out a chaos run. Return its record, and the directory that holds it and the trackers'
     data.
 
-    ``progress`` is called with each fault as it begins, and when they are over. The directory is
-    the caller's to remove.
+    ``make_releases`` takes the cluster, and a function that returns the seconds since the run
+    began. ``progress`` is called with each fault as it begins, and when they are over. The
+    directory is the caller's to remove.
     Raises :class:`~tracker_raft.errors.LocalError` when the cluster does not start.
     """
     began = datetime.now(UTC).isoformat(timespec="seconds")
@@ -106,7 +131,7 @@ def carry_out(plan: Plan, progress: Callable[[str], None]) -> tuple[CampaignRun,
     try:
         meter = Meter(cluster, load.history.now)
         transfers = Transfers(cluster, load.history.now)
-        releases = Releases(cluster, load.history.now)
+        releases = make_releases(cluster, load.history.now)
         with releases if plan.agents else nullcontext(), load, meter, transfers:
             _under_faults(plan, cluster, load, progress, problems)
             progress("the faults are over; waiting for clients and peers, then checking")

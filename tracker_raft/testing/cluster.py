@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack, suppress
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, ExitStack, suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, ClassVar, Self
@@ -59,6 +59,16 @@ def require_chaos(cluster: Cluster, fault: str) -> ChaosCluster:
             f"tracker_raft.testing.ChaosCluster.up(3), or use the fixture tracker_cluster"
         )
     return cluster
+
+
+def agent_faults() -> Mapping[
+    str, Callable[[ChaosCluster], AbstractContextManager[tuple[str, ...]]]
+]:
+    """Return the faults of a cluster's agents, by name."""
+    # Imported here: the faults import this module.
+    from tracker_raft.fleet.testing.agent_nemeses import AGENT_NEMESES
+
+    return AGENT_NEMESES
 
 
 @checked_methods

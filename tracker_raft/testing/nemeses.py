@@ -28,7 +28,6 @@ from pathlib import Path
 
 from tracker_raft.cluster import Cluster
 from tracker_raft.errors import LocalError
-from tracker_raft.fleet.testing.agent_nemeses import AGENT_NEMESES
 from tracker_raft.raft.log import head
 from tracker_raft.raft.log.directory import Directory
 from tracker_raft.raft.log.segments import Segment
@@ -36,7 +35,7 @@ from tracker_raft.support import arguments
 from tracker_raft.support.arguments import Duration, in_seconds
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.unused import must_enter
-from tracker_raft.testing.cluster import ChaosCluster, require_chaos
+from tracker_raft.testing.cluster import ChaosCluster, agent_faults, require_chaos
 from tracker_raft.testing.conditions import CUT, Conditions
 from tracker_raft.testing.network import CLIENTS, between
 
@@ -739,7 +738,7 @@ OF_A_FOLLOWER = frozenset({"kill-follower", "bridge", "flip-bit", "lose-file", "
 
 def by_name() -> dict[str, Nemesis]:
     """Return all faults of trackers and of agents, by name."""
-    return {**NEMESES, **AGENT_NEMESES}
+    return {**NEMESES, **agent_faults()}
 
 
 def checked(names: tuple[str, ...]) -> tuple[str, ...]:
