@@ -13,26 +13,23 @@ import click
 
 from peer.cli.checks import check_name_or_id, checked
 from peer.cli.search import matching, nothing_found, pattern_option
+from peer.fleet.cli.names import ReleaseColumn, placement_warnings, placements_of, uses
 from peer.origins.cli import bound_names, origin_json, origin_row, unbound
 from tracker_raft.cli.common import check_no_path, emit_json, json_option, prefix_argument
 from tracker_raft.cli.selection import cluster_meant, trackers_option
-from tracker_raft.client import Placement, Release, Rollout, TrackerClient
-from tracker_raft.errors import BadRequest, LocalError, NotFound, P2PError
-from tracker_raft.fleet.cli.history import release_json
-from tracker_raft.fleet.client.history import Histories, latest_releases
+from tracker_raft.client import Placement, Rollout, TrackerClient
+from tracker_raft.errors import BadRequest, LocalError, NotFound
 from tracker_raft.fleet.client.shortfalls import CONTENTS_MAX, Shortfall, shortfalls, unserved
 from tracker_raft.protocol.commands import (
     FileRecord,
     Level,
     PeerRecord,
-    RolloutState,
     parse_content_hex,
     split_reference,
     split_version,
 )
-from tracker_raft.support.output.hints import quoted_command
 from tracker_raft.support.output.printing import echo, print_table
-from tracker_raft.support.output.units import first_few, size
+from tracker_raft.support.output.units import size
 from tracker_raft.support.values import hex_digits
 
 PEERS_SHOWN_MAX = 200
@@ -105,7 +102,7 @@ def ls(
             if versions:
                 records = [one for file in records for one in _versions(client, file.name, level)]
         copies = _Copies(client, prefix, records, level, each_version=versions)
-        releases = _Releases(client.all_releases(prefix, level=level) if versions else {})
+        releases = ReleaseColumn(client.all_releases(prefix, level=level) if versions else {})
     if as_json:
         found = [{**one.to_dict(), **copies.json(one), **releases.json(one)} for one in records]
         emit_json([*found, *map(origin_json, bound)])
@@ -150,30 +147,6 @@ _ABOUT: dict[str, Callable[[FileRecord], str]] = {
 }
 """The extra columns of ``ls --versions``, by heading. A column that is empty in all rows is left
 out."""
-
-
-class _Releases:
-    """Tells ``ls`` how the latest rollout of each version ended, under each placed reference."""
-
-    def __init__(self, histories: Histories) -> None:
-        self._by_name: dict[str, dict[str, Sequence[Release]]] = {}
-        for reference, releases in histories.items():
-            self._by_name.setdefault(reference.partition("@")[0], {})[reference] = releases
-
-    def _of(self, record: FileRecord) -> dict[str, Release]:
-        return latest_releases(self._by_name.get(record.name, {}), record.version)
-
-    def cell(self, record: FileRecord) -> str:
-        """Return a version's cell in the column ``release``, such as ``canary: complete, stable:
-        undone``. The state under the bare name has no label."""
-        return ", ".join(
-            ": ".join(filter(None, [reference.partition("@")[2], one.state.replace("_", " ")]))
-            for reference, one in self._of(record).items()
-        )
-
-    def json(self, record: FileRecord) -> dict[str, Any]:
-        found = [release_json(*pair) for pair in self._of(record).items()]
-        return {"releases": found} if found else {}
 
 
 class _Copies:
@@ -299,7 +272,7 @@ def _peer_row(peer: PeerRecord) -> tuple[str, ...]:
 @json_option
 def rm(name: str, yes: bool, trackers: str | None, as_json: bool) -> None:
     with TrackerClient(settings=cluster_meant(trackers)) as client:
-        placed = _placed(client, name.partition("@")[0])
+        placed = placements_of(client, name.partition("@")[0])
         if not yes and _is_at_terminal():
             _confirm(name, uses(split_version(name)[1], [found for _, found in placed]))
         try:
@@ -319,29 +292,6 @@ def rm(name: str, yes: bool, trackers: str | None, as_json: bool) -> None:
         gone = ", ".join(f"{record.name}@{tag}" for tag, _ in own_tags(record))
         also = f"  with its tag {gone}" if gone else ""
         echo(f"removed {record.versioned}  {record.content.hex()}{also}")
-
-
-def _placed(client: TrackerClient, name: str) -> list[tuple[Placement, Rollout]]:
-    """Return the placements of a name, each with the rollout of its reference."""
-    try:
-        found = [one for one in client.placements(name) if one.name.partition("@")[0] == name]
-        return [(one, client.rollout(one.name)) for one in found]
-    except P2PError:  # trackers of an earlier release; any other error comes again with the removal
-        return []
-
-
-def uses(version: int | None, rollouts: Sequence[Rollout]) -> list[str]:
-    """Return sentences that say where ``version`` runs, or is the last good version. None stands
-    for every version. Pure."""
-    found = []
-    for one in {one.name: one for one in rollouts}.values():
-        live = [host for host in one.hosts if host.runs and host.state is not RolloutState.GONE]
-        for runs in sorted({host.runs for host in live if version in (None, host.runs)}):
-            hosts = first_few(sorted(host.host for host in live if host.runs == runs))
-            found.append(f"v{runs} runs as {one.name} on {hosts}")
-        if one.last_good and version in (None, one.last_good):
-            found.append(f"v{one.last_good} is the last good version of {one.name}")
-    return found
 
 
 def _is_at_terminal() -> bool:
@@ -366,17 +316,4 @@ def removal_warnings(
     for record in removed:
         for tag, _ in own_tags(record):
             yield f"the tag {record.name}@{tag} is gone; jobs that ask for it now fail"
-    versions = {record.version for record in removed}
-    for placement, found in placed:
-        is_named = is_whole or (found.file is not None and found.file.version in versions)
-        linked = {one.runs for one in found.hosts if one.runs and found.at_once}
-        if is_named or linked & versions:
-            name = placement.name
-            unplace = quoted_command("unplace", name)
-            if is_named and "@" not in name and not is_whole:
-                now = "its hosts now get the newest version that is left, if any"
-            elif linked:
-                now = f"its hosts keep their symlink until another version or {unplace} replaces it"
-            else:
-                now = f"its hosts may now evict it. {unplace} ends that placement"
-            yield f"{name} is placed on {placement.on or 'all hosts'}; {now}"
+    yield from placement_warnings(removed, placed, is_whole=is_whole)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from pathlib import Path
 from typing import Any, TypeVar
 
 import click
@@ -16,10 +15,9 @@ from tracker_raft.cli.common import given_path
 from tracker_raft.cli.selection import cluster_meant
 from tracker_raft.cli.value_types import RATE, time_option
 from tracker_raft.config import is_loopback
-from tracker_raft.errors import BadRequest, LocalError
+from tracker_raft.errors import BadRequest
 from tracker_raft.settings import PieceEncryption, pieces_of
 from tracker_raft.support.output.printing import echo
-from tracker_raft.support.system.user_dirs import NO_HOME, user_cache
 from tracker_raft.support.values import text_of
 
 _Function = TypeVar("_Function", bound=Callable[..., Any])
@@ -73,21 +71,6 @@ def peer_options(function: _Function) -> _Function:
     for option in reversed(options):
         function = option(function)
     return function
-
-
-def store_option(default: str) -> Callable[[_Function], _Function]:
-    """Return a decorator that adds ``--store``. ``default`` describes the default directory in the
-    help."""
-    text = f"Directory of the store. Default: {default}."
-    return click.option("--store", type=given_path, metavar="DIR", help=text)
-
-
-def default_store() -> Path:
-    """Return the default directory of the store, or raise :class:`LocalError` if the user has no
-    home directory."""
-    if (place := user_cache()) is None:
-        raise LocalError(f"{NO_HOME}: name a directory with --store; nothing was done")
-    return place / "store"
 
 
 agent_option = click.option(

@@ -8,6 +8,7 @@ a few; :mod:`group` lists them all.
 :mod:`colon_warning` warns of ``NAME:TAG``.
 :mod:`hint_options` repeats the options that selected the cluster in suggested commands.
 :mod:`trust_option` has the option ``--trust`` of ``node`` and ``up``.
+:mod:`top_columns` fits the tables of ``top`` to the screen.
 :mod:`completion` installs Tab completion, and :mod:`tab` answers the shell.
 :mod:`value_types` has the types of options for sizes, rates and times.
 """

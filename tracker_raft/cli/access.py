@@ -25,10 +25,11 @@ from tracker_raft.client.trust.joining import Joined
 from tracker_raft.client.trust.this_user import join_as_user
 from tracker_raft.config import ID_RULE, NODE_ID, Address, MachineLimits
 from tracker_raft.errors import BadRequest, Conflict, LocalError
-from tracker_raft.fleet.cli.host_keys import ID_CHARS, HostKeys
+from tracker_raft.fleet.cli.host_keys import HostKeys
 from tracker_raft.identity.join_line import ADDRESSES_MAX, TEXT_CHARS_MAX, JoinLine, secret_in
 from tracker_raft.identity.signer_trust import SignerTrust
 from tracker_raft.protocol.access import TOKEN_TTL_MAX_MS, AccessRole
+from tracker_raft.protocol.operation import ID_CHARS
 from tracker_raft.protocol.rollover import RotateMode
 from tracker_raft.support.net.own_addresses import says_loopback
 from tracker_raft.support.output.hints import command_line

@@ -15,9 +15,9 @@ from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.client import RequestedRole, TrackerClient
 from tracker_raft.client.trust.listing import is_key
 from tracker_raft.errors import BadRequest
-from tracker_raft.fleet.cli.host_keys import ID_CHARS
 from tracker_raft.origins.shared_layers import close_mirror
 from tracker_raft.protocol.commands import NamespaceRole
+from tracker_raft.protocol.operation import ID_CHARS
 from tracker_raft.support.output.hints import quoted_command
 from tracker_raft.support.output.printing import echo, print_table, with_typed_options
 from tracker_raft.support.output.units import duration

@@ -14,7 +14,7 @@ from tracker_raft.client import Quota, QuotaUse, TrackerClient, UserState
 from tracker_raft.client.calls.omitted import OMITTED
 from tracker_raft.client.calls.users import keys_of
 from tracker_raft.errors import BadRequest
-from tracker_raft.fleet.cli.host_keys import ID_CHARS
+from tracker_raft.protocol.operation import ID_CHARS
 from tracker_raft.protocol.quotas import AS_ALL, UNLIMITED
 from tracker_raft.support.output.printing import print_table
 from tracker_raft.support.output.units import duration

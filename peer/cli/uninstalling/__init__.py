@@ -3,7 +3,9 @@
 * :mod:`command`: lists, warns, asks and removes.
 * :mod:`survey`: finds everything that this user has on this machine.
 * :mod:`items`: a group of files that are ours; measures and removes it.
-* :mod:`layouts`: which entries of a store, a cluster or a user directory are ours.
+* :mod:`layouts`: which entries of a cluster or a user directory are ours.
+  :mod:`peer.fleet.cli.store_layouts` and :mod:`peer.gateways.cli.hub_links` say that for a store
+  and for a Hugging Face cache.
 * :mod:`peer.fleet.cli.last_copies`: asks the trackers what would be lost.
 * :mod:`remains`: what the command leaves, and how to remove that.
 

@@ -75,14 +75,15 @@ def uninstall(
     as_json: bool,
 ) -> None:
     # Imported here: '--help' imports every command.
-    from peer.cli.uninstalling import layouts, remains
+    from peer.cli.uninstalling import remains
     from peer.cli.uninstalling.survey import survey
+    from peer.fleet.cli import store_layouts
     from peer.fleet.cli.last_copies import warnings_for
 
     for store in stores:
         if store.exists() and (owner := store.stat().st_uid) != os.geteuid():
             raise LocalError(f"{store} belongs to user {user_name(owner)}; run this as that user")
-        if not (layouts.is_store(store) or layouts.store(store).trees):
+        if not (store_layouts.is_store(store) or store_layouts.store(store).trees):
             raise click.BadParameter(f"there is no store in {store}", param_hint="--store")
     data_dir, agent, identity = data_dir_given(), None, None
     with suppress(click.UsageError):  # a broken p2p.toml can be removed too

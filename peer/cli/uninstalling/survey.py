@@ -16,10 +16,12 @@ from peer.cli.uninstalling.remains import Remain, of_node
 from peer.files import hash_cache
 from peer.fleet.agent.process import AgentProcess, agent_of, served_stores
 from peer.fleet.agent_socket.location import connect, sockets_of
+from peer.fleet.cli import store_layouts
 from peer.fleet.store.layout import FORMAT
 from peer.fleet.store.local.directory import PATHS
 from peer.fleet.store.local.location import store_beside
 from peer.fleet.store.local.places import Kind, recorded, targets
+from peer.gateways.cli.hub_links import hub_links
 from peer.gateways.hub.cache import default_cache
 from tracker_raft.cli.completion import start_up_line
 from tracker_raft.cli.selection import last_cluster
@@ -70,7 +72,7 @@ def survey(agent: str | None, stores: Sequence[Path], data_dirs: Sequence[Path])
     started = targets(state / own_clusters.LINKS) if state else []
     _find_clusters(found, _own([*data_dirs, *started, last_cluster(), user_data()]))
     hubs = [*recorded(Kind.HUB_CACHE), default_cache() if cache else None]
-    found.data += map(layouts.hub_links, _own(hubs))
+    found.data += map(hub_links, _own(hubs))
     if hashes := hash_cache.from_environment():
         found.data += _shaped("hash cache", hashes.folder, layouts.HASHES)
     if cache and (hashes is None or hashes.folder != cache / "hashes"):
@@ -108,19 +110,19 @@ def _shaped(kind: str, directory: Path | None, shape: Shape) -> list[Item]:
 
 def _find_stores(found: Survey, directories: list[Path], agent: str | None) -> None:
     for directory in directories:
-        if layouts.is_store(directory):
-            if (layouts.store_format(directory) or FORMAT) > FORMAT:
+        if store_layouts.is_store(directory):
+            if (store_layouts.store_format(directory) or FORMAT) > FORMAT:
                 cure = f"{APP} uninstall, of the release that made it"
                 found.remains.append(Remain(f"the store {directory}, of a newer format", cure))
                 continue
             found.stores.append(directory)
             found.agents += filter(None, [agent_of(directory)])
-        found.data.append(layouts.store(directory))
+        found.data.append(store_layouts.store(directory))
     outside = [one / PATHS for one in found.stores if (one / PATHS).is_symlink()]
     for directory in _own([*outside, *recorded(Kind.PATHS)]):
-        owner = layouts.owner_of_paths(directory)
-        if owner is not None and (owner in found.stores or not layouts.is_store(owner)):
-            found.data.append(layouts.paths(directory))
+        owner = store_layouts.owner_of_paths(directory)
+        if owner is not None and (owner in found.stores or not store_layouts.is_store(owner)):
+            found.data.append(store_layouts.paths(directory))
     for other in _own(served_stores(agent)):
         if other not in directories:
             found.remains.append(

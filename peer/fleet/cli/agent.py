@@ -15,13 +15,12 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from peer.cli.options import (
-    default_store,
     make_peer,
     peer_options,
     signed_by_option,
-    store_option,
 )
 from peer.fleet.agent_socket.location import WORKERS_SOCKET, find_socket
+from peer.fleet.cli.options import default_store, store_option
 from peer.fleet.store.local.directory import Readers, with_servers
 from peer.fleet.store.reserve import Reserve, reserve_of
 from peer.gateways.cli.hub import mirror_meant, mirror_options

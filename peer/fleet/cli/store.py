@@ -13,9 +13,9 @@ from typing import Any
 import click
 
 from peer.cli.display import progress
-from peer.cli.options import default_store, store_option
 from peer.fleet.agent_socket.connection import AgentFailed, LocalAgent
 from peer.fleet.agent_socket.location import find_socket
+from peer.fleet.cli.options import default_store, store_option
 from peer.fleet.cli.store_reasons import explained_reasons, reasons_in
 from peer.fleet.store import ContentStore, Snapshot, StoredContent
 from peer.fleet.store.layout import StoreLayout

@@ -4,5 +4,6 @@
 for ``agents --wait``, and :mod:`.history` prints the releases for ``rollout --history``.
 :mod:`.kubernetes` has the commands of the chart's containers.
 
-:mod:`.host_keys` finds the key of a host, for ``revoke``.
+:mod:`.host_keys` finds the key of a host, for ``revoke``. :mod:`.top` draws the placements and
+hosts for ``top``.
 """

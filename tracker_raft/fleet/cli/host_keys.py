@@ -7,7 +7,6 @@ connection, which an agent cannot choose.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Final
 
 import click
 
@@ -15,12 +14,10 @@ from tracker_raft.cli.common import APP
 from tracker_raft.client import AgentRecord, KeyState
 from tracker_raft.errors import LocalError
 from tracker_raft.protocol.access import AccessRole
+from tracker_raft.protocol.operation import ID_CHARS
 from tracker_raft.support.output.hints import command_line
 from tracker_raft.support.output.printing import print_table
 from tracker_raft.support.output.units import first_few
-
-ID_CHARS: Final = 16
-"""Digits of an id that ``certs`` shows."""
 
 
 class HostKeys:
