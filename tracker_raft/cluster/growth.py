@@ -14,7 +14,7 @@ from pathlib import Path
 from tracker_raft.cluster import listening, ports, status
 from tracker_raft.cluster.launch import POLL_S, NodeGroup, locked
 from tracker_raft.cluster.process import log_tail
-from tracker_raft.cluster.state import Layout, NodePlace
+from tracker_raft.cluster.state import NodePlace
 from tracker_raft.config import NODE_ID
 from tracker_raft.errors import BadRequest, LocalError, NotFound, P2PError
 from tracker_raft.raft.startup.data_directory import contents
@@ -27,20 +27,12 @@ _NUMBERED = re.compile(r"n(\d{1,9})")
 Progress = Callable[[str], object]
 
 
-def reload(group: NodeGroup) -> None:
-    """Reload the group's ``cluster.json``, because another process may have added or removed
-    nodes."""
-    layout = Layout.load(group.data_dir)
-    if layout is not None:
-        group.layout = layout
-
-
 def add(group: NodeGroup, node: str | None, timeout_s: float, report: Progress) -> str:
     """Start another node, add it to the cluster, and return its id. If ``node`` is None, it gets
     the next free id."""
     until = time.monotonic() + timeout_s
     with locked(group.data_dir, LOCK_S):
-        reload(group)
+        group.reload()
         if not group.running():
             raise LocalError(f"no node in {group.data_dir} is running; nothing was done. Start it")
         endpoints = [str(place.endpoint) for place in group.layout.nodes if place.node != node]
@@ -111,7 +103,7 @@ def _wait_answers(group: NodeGroup, place: NodePlace, until: float) -> None:
 def remove(group: NodeGroup, node: str, timeout_s: float, report: Progress) -> None:
     """Remove ``node`` from the cluster, wait until it stops, and delete it from ``cluster.json``.
     Its directory stays. A guest is only removed."""
-    reload(group)
+    group.reload()
     place = next((place for place in group.layout.nodes if place.node == node), None)
     if place is None and node not in group.guests():
         raise NotFound(f"no node {node!r}; the nodes are {', '.join(group.layout.ids)}")
@@ -127,7 +119,7 @@ def remove(group: NodeGroup, node: str, timeout_s: float, report: Progress) -> N
         time.sleep(POLL_S)
     group.processes.terminate([node], grace_s=1.0)
     with locked(group.data_dir, LOCK_S):
-        reload(group)
+        group.reload()
         left = tuple(one for one in group.layout.nodes if one.node != node)
         group.layout = replace(group.layout, nodes=left)
         group.layout.save(group.data_dir)

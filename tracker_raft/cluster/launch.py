@@ -137,6 +137,12 @@ class NodeGroup:
         self._guests: Sequence[NodePlace] = ()
         """The other members as of the last answer. They may lead while all nodes here are down."""
 
+    def reload(self) -> None:
+        """Reload ``cluster.json``, because another process may have added or removed nodes."""
+        layout = Layout.load(self.data_dir)
+        if layout is not None:
+            self.layout = layout
+
     def running(self) -> list[str]:
         return [node for node in self.layout.ids if self.processes.find(node) is not None]
 

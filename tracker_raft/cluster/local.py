@@ -22,7 +22,7 @@ from types import TracebackType
 from typing import Any, ParamSpec, Self, TypeVar
 
 from tracker_raft.client.calls.membership import CHANGE_S
-from tracker_raft.cluster import growth, listening, ports, status, targets
+from tracker_raft.cluster import listening, ports, status, targets
 from tracker_raft.cluster.launch import (
     NODE_COMMAND,
     POLL_S,
@@ -276,7 +276,7 @@ class Cluster:
 
     def refresh(self) -> None:
         """Reload the list of nodes, in case another process has added or removed some."""
-        growth.reload(self._group)
+        self._group.reload()
 
     @property
     def endpoints(self) -> list[str]:
@@ -439,6 +439,8 @@ class Cluster:
         Raises :class:`BadRequest`, :class:`LocalError`, and as :meth:`TrackerClient.add_node`.
         Calling it again with the id continues.
         """
+        from tracker_raft.cluster import growth  # few clusters change their members
+
         deadline_s = in_seconds(deadline_s)
         added = growth.add(self._group, node, deadline_s, progress)
         self._members_changed()
@@ -456,6 +458,8 @@ class Cluster:
 
         Raises as :meth:`TrackerClient.remove_node`.
         """
+        from tracker_raft.cluster import growth  # few clusters change their members
+
         deadline_s = in_seconds(deadline_s)
         if node in targets.ROLES:
             node = self.pick(node, own=True)
@@ -473,6 +477,8 @@ class Cluster:
         progress: Callable[[str], object] = lambda text: None,
     ) -> str:
         """Add a node as :meth:`add_node`, then remove ``node``. Returns the id of the new node."""
+        from tracker_raft.cluster import growth  # few clusters change their members
+
         deadline_s = in_seconds(deadline_s)
         until = time.monotonic() + deadline_s
         node = self.pick(node, own=node in targets.ROLES)
