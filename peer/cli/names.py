@@ -18,8 +18,9 @@ from peer.origins.cli import bound_names, origin_json, origin_row, unbound
 from tracker_raft.cli.common import check_no_path, emit_json, json_option, prefix_argument
 from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.client import Placement, Rollout, TrackerClient
+from tracker_raft.client.unserved import CONTENTS_MAX, unserved
 from tracker_raft.errors import BadRequest, LocalError, NotFound
-from tracker_raft.fleet.client.shortfalls import CONTENTS_MAX, Shortfall, shortfalls, unserved
+from tracker_raft.fleet.client.shortfalls import Shortfall, shortfalls
 from tracker_raft.protocol.commands import (
     FileRecord,
     Level,

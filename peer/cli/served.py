@@ -6,8 +6,8 @@ import threading
 from contextlib import suppress
 
 from peer.node import Peer
+from tracker_raft.client.unserved import unserved
 from tracker_raft.errors import LocalError, P2PError
-from tracker_raft.fleet.client.shortfalls import unserved
 from tracker_raft.protocol.commands import FileRecord
 from tracker_raft.support.output.printing import echo
 

@@ -1,22 +1,15 @@
-"""Finds versions that have fewer copies than they should, for ``ls``, ``doctor`` and ``share``."""
+"""Finds versions that have fewer copies than they should, for ``ls`` and ``doctor``."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Iterator
 from contextlib import suppress
-from typing import Final
 
 from tracker_raft.client.features import if_supported
 from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.errors import NotFound
 from tracker_raft.fleet.protocol.placements import has_files
-from tracker_raft.protocol import commands
 from tracker_raft.support.structs import dataclass
-
-CONTENTS_MAX: Final = 2_000
-"""The most contents to pass to :func:`unserved`, which sends one request for each."""
-AT_ONCE: Final = 8
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,24 +51,3 @@ def _of_placements(client: TrackerClient, prefix: str) -> Iterator[Shortfall]:
             held = sum(has_files(one.state, one.switch, one.percent) for one in found.hosts)
             if found.file is not None and held < copies:
                 yield Shortfall(found.file.name, found.file.version, copies, held)
-
-
-def unserved(
-    client: TrackerClient,
-    contents: Iterable[bytes],
-    *,
-    besides: str = "",
-    level: commands.Level = commands.Level.SESSION,
-    deadline_s: float | None = None,
-) -> set[bytes]:
-    """Return the ``contents`` that no peer has whole, not counting the peer ``besides``.
-    ``deadline_s`` applies to each request. Errors of the trackers pass through."""
-
-    def is_served(content: bytes) -> bool:
-        peers = client.peers(content, limit=2, level=level, deadline_s=deadline_s).peers
-        return any(one.complete and one.peer != besides for one in peers)
-
-    asked = [*dict.fromkeys(contents)]
-    with ThreadPoolExecutor(AT_ONCE) as pool:
-        answers = zip(asked, pool.map(is_served, asked), strict=True)
-        return {content for content, served in answers if not served}

@@ -8,8 +8,9 @@ from itertools import islice
 
 from tracker_raft.admin.doctor.diagnosis import Diagnosis, ok, problem, warning
 from tracker_raft.client import TrackerClient
+from tracker_raft.client.unserved import CONTENTS_MAX, unserved
 from tracker_raft.errors import NotFound, P2PError, TooFewHosts
-from tracker_raft.fleet.client.shortfalls import CONTENTS_MAX, Shortfall, shortfalls, unserved
+from tracker_raft.fleet.client.shortfalls import Shortfall, shortfalls
 from tracker_raft.fleet.protocol.agents import AgentState
 from tracker_raft.support.output.hints import quoted_command
 from tracker_raft.support.output.units import first_few
