@@ -69,6 +69,10 @@ def _cluster_version(now: TrackerReadings) -> Reading:
     return now.source.replica.machine.version
 
 
+def _last_backup(now: TrackerReadings) -> Reading:
+    return now.source.replica.machine.settings.backup_made_s or None
+
+
 def _limits(field: str) -> Callable[[TrackerReadings], Reading]:
     return lambda now: {use.name: getattr(use, field) for use in now.budgets}
 
@@ -221,7 +225,7 @@ OF_TRACKER: Final[tuple[Metric[TrackerReadings], ...]] = (
     Metric(
         "p2p_tracker_backup_timestamp_seconds",
         "last cluster backup, if any",
-        lambda now: now.source.replica.machine.settings.backup_made_s or None,
+        _last_backup,
     ),
     # -- clients
     Metric("p2p_tracker_limit_used", "use by clients", _limits("used"), "limit"),
