@@ -30,7 +30,7 @@ COMMAND = 'if grep -Rq broken "$P2P_SWITCH_PATH"; then echo "cannot load this"; 
 NEW_TABLES = "dropped_names", "jobs", "listings", "retreats", "soaks"
 DIES_BEFORE_ITS_UNDO = """
 import os, runpy
-from tracker_raft.fleet.protocol.jobs import Withdraw
+from tracker_raft.protocol.jobs import Withdraw
 
 Withdraw.__post_init__ = lambda self: os._exit(0)
 runpy.run_module("peer", run_name="__main__")

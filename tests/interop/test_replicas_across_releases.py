@@ -9,7 +9,7 @@ from unittest.mock import patch
 
 import pytest
 from fleet.rollout_logs import RolloutLog
-from releases import RELEASES, ROOT, Release
+from releases import PREVIOUS, RELEASES, ROOT, Release
 from version_logs import SHORT, JobLog, ServerLog, UndoLog, copies, rising
 
 from tracker_raft.errors import BadRequest, Unsupported
@@ -73,3 +73,10 @@ def test_each_entry_leaves_the_same_state_in_both_releases(commit, tmp_path):
         for one in (Release.of(commit, tmp_path), Release(ROOT, tmp_path))
     )
     assert logs and [name for name in logs if old[name] != new[name]] == []
+
+
+@pytest.mark.full
+def test_the_last_release_can_import_the_logs(tmp_path):
+    """Broken: it cannot record their hashes, because a driver names a module that it lacks."""
+    program = "import sys; sys.path.append(sys.argv[1]); import version_logs"
+    Release.of(PREVIOUS, tmp_path).python("-c", program, ROOT / "tests/drivers")

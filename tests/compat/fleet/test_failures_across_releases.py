@@ -15,7 +15,7 @@ pytestmark = [pytest.mark.full, pytest.mark.seconds(15)]
 WITHOUT_CODES = "03a595ab"
 ADVICE = """
 from tracker_raft import TrackerClient
-from tracker_raft.fleet.client.verdict.cures import after_failed_fetch
+from tracker_raft.client.verdict.cures import after_failed_fetch
 
 with TrackerClient() as client:
     print(*map(after_failed_fetch, client.rollout("m").hosts))
