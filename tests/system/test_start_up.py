@@ -2,21 +2,25 @@
 
 import subprocess
 import sys
+from importlib import import_module
 
 import pytest
 
 pytestmark = pytest.mark.full
 
 LIBRARIES = "asyncio cryptography fsspec h11 numpy psutil pysyncobj rich tomllib urllib3"
-TRACKER = " ".join(
-    f"tracker_raft.{one}" for one in ("backup", "machine", "node", "raft", "server", "testing")
-)
-SERVICES = "peer.fleet.agent.reconciler peer.gateways peer.transfer.monitoring peer.fleet.pushing"
+TESTING = "tracker_raft.testing tracker_raft.fleet.testing"
+TRACKER = f"""{TESTING} tracker_raft.admin.backup tracker_raft.node tracker_raft.raft
+tracker_raft.machine tracker_raft.fleet.machine tracker_raft.origins.machine
+tracker_raft.server tracker_raft.fleet.server"""
+SERVICES = """peer.fleet.agent.reconciler peer.gateways peer.transfer.monitoring
+peer.fleet.pushing peer.origins.pushing"""
+PEER = "peer.content peer.node peer.fleet.store peer.transfer peer.fleet.delta peer.origins"
 UNWANTED = {
     "get": f"{LIBRARIES} {TRACKER} {SERVICES}",
     "path": f"{LIBRARIES} {TRACKER} {SERVICES}",
-    "rollout": f"{LIBRARIES} {TRACKER} peer.content peer.node peer.fleet.store peer.transfer",
-    "node": "rich peer.content peer.node peer.fleet.store peer.transfer tracker_raft.testing",
+    "rollout": f"{LIBRARIES} {TRACKER} {PEER}",
+    "node": f"rich {PEER} {TESTING}",
 }
 LOAD = """
 import dataclasses, sys
@@ -38,3 +42,9 @@ def test_a_command_does_not_import_what_it_seldom_needs(command):
     assert "click" in imported
     assert imported & set(UNWANTED[command].split()) == set()
     assert eager == set(), "take dataclass from tracker_raft.support.structs"
+
+
+def test_the_unwanted_modules_have_these_names():
+    """Broken: a module has moved, and the test above no longer looks for it."""
+    for name in f"{TRACKER} {SERVICES} {PEER}".split():
+        assert import_module(name).__name__ == name
