@@ -518,6 +518,34 @@ def test_the_folders_of_tests_mirror_the_packages(top: str) -> None:
     offenders(found, f"each folder in {top} has the path of a package")
 
 
+OTHER_PART = re.compile(r"(^|[./])(fleet|origins|gateways)($|[./])")
+"""Matches the path or the name of a module outside the core."""
+DRIVE_ALL_PARTS = {"destinations", "patched_program", "version_logs", "version_stories"}
+
+
+def test_the_path_of_a_test_names_its_part() -> None:
+    """Broken: a reader of the core meets the fleet's tests, and each run of CI includes them."""
+    found = []
+    for path in sources("tests"):
+        ours = [one for one, _ in imported(path) if one.partition(".")[0] in PACKAGES]
+        is_of_others = ours and all(map(OTHER_PART.search, ours))
+        if is_of_others and path.name.startswith("test_") and not OTHER_PART.search(shown(path)):
+            found.append(shown(path))
+    offenders(found, "a test that imports only other parts than the core lies in their folders")
+
+
+def test_the_shared_drivers_import_only_the_core() -> None:
+    """Broken: the tests of the core would depend on another part without showing it."""
+    found = [
+        f"{shown(path)}:{line} imports {module}"
+        for path in sources("tests/drivers")
+        if path.parent.name == "drivers" and path.stem not in DRIVE_ALL_PARTS
+        for module, line in imported(path)
+        if OTHER_PART.search(module)
+    ]
+    offenders(found, "such a driver belongs in tests/drivers/fleet, origins or gateways")
+
+
 def test_the_protocol_document_knows_every_word() -> None:
     """Broken: the author of a client finds no explanation of unknown words."""
     text = (ROOT / "docs/internals/protocol.md").read_text(encoding="utf-8")
