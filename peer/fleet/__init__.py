@@ -15,7 +15,6 @@ From the lowest layer up:
 * :mod:`.pushing` publishes a version once agents hold it, and :mod:`.api` has :func:`peer.push`.
 * :mod:`.cli` has the commands.
 
-Agents and servers share two modules. :mod:`.lagging` chooses the version that a slow one finishes,
-and :mod:`.loads` says which versions the servers of this process are loading.
-:mod:`.own_changes` says which look-ups this process has outdated by a push.
+Agents and servers share :mod:`.loads`, which says which versions the servers of this process are
+loading. :mod:`.own_changes` says which look-ups this process has outdated by a push.
 """

@@ -11,6 +11,7 @@ Modules, in reading order
 * :mod:`fetch_plan` decides which version of the trackers is fetched, and is pure. :mod:`versions`
   carries that out with :mod:`looks`, and :mod:`lasting` starts it again after an outage.
 * :mod:`catching_up` decides when a fetch is given up, and :mod:`superseded` asks for the facts.
+  :mod:`lagging` has the rules for a slow follower, which agents obey too.
 * :mod:`replaced` is the destination that each version replaces.
 * :mod:`kept` records the version with which a restart begins.
 * :mod:`blocking` has :func:`follow`, which the command runs in its own thread.

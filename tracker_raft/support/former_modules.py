@@ -39,7 +39,8 @@ SUCCESSORS: Final = {
         into="peer.fleet.following",
     ),
     **_moved("listings relayed unchanged urls", out_of="peer.pushing", into="peer.origins.pushing"),
-    **_moved("agent_socket lagging loads", out_of="peer.support", into="peer.fleet"),
+    **_moved("agent_socket loads", out_of="peer.support", into="peer.fleet"),
+    "peer.support.lagging": "peer.following.lagging",
     **_moved("host_store pushed_files", out_of="peer.transfer.delta", into="peer.fleet.delta"),
     **_moved(
         "missing_copies rollouts",
