@@ -33,8 +33,9 @@ from peer.files.resume import LocalPieces
 from peer.files.selection import Selection
 from peer.files.shareable import check_each
 from peer.fleet.delta.host_store import HostStore
-from peer.fleet.fetching.bad_releases import warn_of_bad_release
+from peer.fleet.fetching.bad_releases import has_halted, warn_of_bad_release
 from peer.fleet.fetching.host import Host
+from peer.fleet.following import fork_hooks  # noqa: F401 it registers them before the program's
 from peer.following.follower import Following
 from peer.limits import PeerLimits
 from peer.origins.known import KnownOrigins
@@ -105,6 +106,7 @@ if TYPE_CHECKING:
     from peer.fetching.opening import Opener
     from peer.fleet.pushing import Pushed
     from peer.fleet.store import ContentStore
+    from peer.following.options import HasHalted
     from peer.origins.fetching import Read
     from peer.origins.lingering import Lingering
     from peer.reading.file_object import VersionFile
@@ -814,6 +816,10 @@ class Peer:
             clear_left_partials(self._fetcher.sources.trackers, request, fetched)
         return fetched
 
+    @property
+    def _has_halted(self) -> HasHalted:
+        return has_halted
+
     def follow(
         self,
         name: Reference,
@@ -878,16 +884,12 @@ class Peer:
             ...         print("now at", fetched.version)
             ...         break
         """
-        from peer.following.start import iterator  # most programs follow nothing
-
         self._fetcher.work.require_open()
-        return iterator(
+        return follower_for(load, children)(
             reference_of(name),
             dest,
             lambda: nullcontext(self),
             cancel,
-            load=load,
-            children=children,
             signed_by=signed_by,
             fresh=fresh,
             offline=offline,
@@ -1411,3 +1413,17 @@ def _own_id(peer: str, tls: PeerTls | None) -> str:
 
 def _new_peer_id() -> str:
     return f"{host_name()}-{os.getpid()}-{secrets.token_hex(4)}"
+
+
+def follower_for(
+    load: Callable[[Fetched], object] | None, children: bool
+) -> Callable[..., Following]:
+    """Return the function that builds a follower: the fleet's if it has a ``load`` function. It is
+    imported here, because most programs follow nothing."""
+    if load is None:
+        from peer.following.start import iterator
+
+        return iterator
+    from peer.fleet.following.server import server_iterator
+
+    return functools.partial(server_iterator, load, children)

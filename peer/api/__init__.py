@@ -17,8 +17,7 @@ from typing import TYPE_CHECKING, Any, TypedDict, TypeVar, Unpack, cast
 
 from peer.content.manifest import Manifest
 from peer.following.follower import Following
-from peer.following.start import iterator
-from peer.node import Peer
+from peer.node import Peer, follower_for
 from peer.progress import Fetched, Progress
 from peer.transfer.announce.publishing import Shared
 from tracker_raft.client.references import Reference, reference_of
@@ -438,13 +437,11 @@ def follow(
         ...     print("now at", fetched.version)
         ...     break
     """
-    return iterator(
+    return follower_for(load, children)(
         reference_of(name),
         dest,
         lambda: Peer(**own),
         cancel,
-        load=load,
-        children=children,
         signed_by=signed_by,
         fresh=fresh,
         offline=offline,

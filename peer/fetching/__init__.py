@@ -29,6 +29,7 @@ Modules, in reading order
 * :mod:`seeds` serves the files after step 5, until the caller closes the result.
 * :mod:`followed` finds out which files at the destination a follower may replace.
 * :mod:`moving_on` repeats steps 2 to 5 with a newer version, if nobody serves the first any more.
+  :mod:`source_errors` says how sources other than peers fail.
 * :mod:`left_partials` clears up after the fetches of other versions.
 * :mod:`cancelling` turns the ``cancel=`` argument into the token that all steps use, and
   :mod:`work` ends the calls of a peer that closes.

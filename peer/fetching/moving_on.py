@@ -21,7 +21,7 @@ from typing import Final, TypeVar
 
 from peer.fetching.cancelling import reading_until
 from peer.fetching.resolver import Resolver
-from peer.fleet.agent_socket.connection import AgentGaveUp
+from peer.fetching.source_errors import NobodyServes
 from peer.progress import Progress
 from peer.tasks import Cancel, Scope
 from peer.tasks.foreign import call_aside
@@ -212,7 +212,7 @@ class _Succession:
         self.close()
         if self._is_delivering or self._request.cancelled():
             return None
-        has_no_source = isinstance(error, NoSource) or isinstance(error.__cause__, AgentGaveUp)
+        has_no_source = isinstance(error, NoSource) or isinstance(error.__cause__, NobodyServes)
         if self._outcome is None and has_no_source and not self._request.stopped():
             with suppress(P2PError), reading_until(self._request.cancel, ""):
                 self._outcome = self._successor(has_failed=True)

@@ -75,7 +75,7 @@ def follow(
         )
         options = checked_for(peer, options)
         with closing(ReplacedInPlace(peer.fetcher, options)) as destination:
-            lasting = Lasting(peer.fetcher, client, options, destination)
+            lasting = Lasting(peer, client, options, destination)
             lasting.last = after
             with closing(lasting.versions(token or Cancel())) as versions:
                 for fetched in versions:

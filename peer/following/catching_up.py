@@ -3,7 +3,7 @@
 Rules
 -----
 * A version that was taken back is given up at once, and never delivered.
-* Otherwise it catches up as an agent does (:mod:`peer.following.lagging`).
+* Otherwise it catches up by the rules of :mod:`peer.following.lagging`.
 * A fetch is hopeless if it receives nothing for one patience
   (:mod:`tracker_raft.support.lateness`). The follower waits twice as long after each such
   fetch, so a link that is merely slow gets the time that it needs.

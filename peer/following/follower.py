@@ -9,11 +9,9 @@ import weakref
 from collections.abc import Callable, Generator, Iterator
 from contextlib import AbstractContextManager, closing, contextmanager, suppress
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, Self
+from typing import Any, Final, Self
 
 from peer.fetching.cancelling import cancellable
-from peer.fleet.following import exits, under_gunicorn, under_pools, under_uwsgi
-from peer.fleet.following.family import RUNNING, Family, close_all
 from peer.progress import Fetched
 from peer.support.collector import close_outside_collector
 from peer.tasks import Cancel
@@ -22,9 +20,6 @@ from peer.transfer.download.downloader import Cancelled
 from tracker_raft.support.awaiting import AsyncClosing, completed
 from tracker_raft.support.system.cancel import interrupted_by, interrupting
 from tracker_raft.support.unused import Reminder
-
-if TYPE_CHECKING:
-    from asyncio import AbstractEventLoop
 
 EXIT_S: Final = 5.0
 """How long a program that ends waits for an unclosed follower, whose ``load`` may hang."""
@@ -35,13 +30,12 @@ Versions = Callable[[Any, Cancel, Fetched | None], Generator[Fetched, None, None
 class Handover:
     """Passes versions from a follower's thread to the program. It holds only the newest one."""
 
-    def __init__(self, last: Fetched | None = None, family: Family | None = None) -> None:
-        self.last, self.family = last, family or Family()
+    def __init__(self, last: Fetched | None = None) -> None:
+        self.last = last
         self.closed, self.ended = Cancel(), threading.Event()
         self.settled = threading.Event()
         """This is set except while the destination's files are being replaced."""
         self.settled.set()
-        self.loop: AbstractEventLoop | None = None
         self.process = os.getpid()
         self._changed = threading.Condition()
         self._waiters: dict[Callable[[], object], int] = {}
@@ -74,8 +68,6 @@ class Handover:
                 run(self)
         except BaseException as error:  # noqa: BLE001 the program's next wait raises it
             self._error = error
-        else:  # a child whose follower has failed stays missing
-            self.family.close()
         self.ended.set()
         self._notify()
 
@@ -128,7 +120,6 @@ class Handover:
         if self.process != os.getpid():
             return
         self.closed.set()
-        self.family.close()
         with self._changed:
             if self._thread is None:
                 self.ended.set()
@@ -165,12 +156,11 @@ class Following(AsyncClosing, Generator[Fetched, None, None]):
         versions: Versions,
         cancel: threading.Event | None,
     ) -> None:
-        self._set_up(name, partial(_hand_over, owner, versions, cancel), is_eager=False)
+        self._set_up(name, partial(_hand_over, owner, versions, cancel), Handover())
 
-    def _set_up(self, name: str, run: Callable[[Handover], None], *, is_eager: bool) -> None:
-        self._name, self._run, self._is_eager = name, run, is_eager
-        self._is_awaited, self._children_follow, self._is_offline = False, True, False
-        self._adopt(Handover())
+    def _set_up(self, name: str, run: Callable[[Any], None], handover: Handover) -> None:
+        self._name, self._run, self._is_awaited = name, run, False
+        self._adopt(handover)
         self._reminder = Reminder(
             "follow() does nothing until it is iterated; write 'for ... in follow(...):'", 4
         )
@@ -179,50 +169,18 @@ class Following(AsyncClosing, Generator[Fetched, None, None]):
         self._handover = handover
         weakref.finalize(self, close_outside_collector, partial(handover.close, EXIT_S))
 
-    def _own(self, loop: AbstractEventLoop | None = None) -> Handover:
+    def _own(self) -> Handover:
         """Return the handover of this process, because a forked child has no thread yet."""
         self._reminder.cancel()
         if self._handover.process != os.getpid() and not self._handover.ended.is_set():
-            is_helper = not (self._children_follow or self._handover.is_unused)
-            self._adopt(Handover(self._handover.last))
-            if is_helper:
-                self._handover.close()
-        self._handover.loop = loop or self._handover.loop
+            self._replace_parents_handover()
         return self._handover
 
-    def _start(self, handover: Handover, *, has_block: bool = False) -> None:
-        if self._is_eager and handover.is_unused and not self._is_offline:
-            if not handover.family.is_child:
-                under_uwsgi.check(self._name)
-                under_pools.watch(exits.leave_all)
-                if not has_block:
-                    exits.watch_status()
-            exits.watch_sudden_ends(close_all)
-            under_uwsgi.at_exit(close_all)
-            under_gunicorn.watch()
-        # An eager follower's thread refers to this object, so the program need not keep it.
-        handover.start((lambda own: self._run(own)) if self._is_eager else self._run)
-        if self._is_eager:
-            RUNNING.add(self)
+    def _replace_parents_handover(self) -> None:
+        self._adopt(Handover(self._handover.last))
 
-    def _family(self) -> Family | None:
-        own = self._handover
-        runs = own.process == os.getpid() and not (own.closed.is_set() or own.ended.is_set())
-        return own.family if runs else None
-
-    def _inherit(self, family: Family) -> None:
-        """Belong to the child that has just been forked."""
-        self._is_awaited = False
-        self._adopt(Handover(self._handover.last, family))
-
-    def _go_on(self) -> None:
-        """Start in that child, with new locks, because gevent may have patched it meanwhile."""
-        if self._handover.is_unused:
-            self._inherit(self._handover.family)
-            self._start(self._handover)
-
-    def _close_at_exit(self) -> None:
-        self._handover.close(EXIT_S)
+    def _start(self, handover: Handover) -> None:
+        handover.start(self._run)
 
     def __next__(self) -> Fetched:
         handover, woken, waiter = self._own(), threading.Event(), interrupting() or Cancel()
@@ -252,7 +210,7 @@ class Following(AsyncClosing, Generator[Fetched, None, None]):
             with suppress(RuntimeError):  # the loop is closed
                 loop.call_soon_threadsafe(woken.set)
 
-        handover, self._is_awaited = self._own(loop), True
+        handover, self._is_awaited = self._own(), True
         try:
             with handover.waiting(wake):
                 self._start(handover)
@@ -280,36 +238,19 @@ class Following(AsyncClosing, Generator[Fetched, None, None]):
         close_outside_collector(self._own().close)
 
     def __enter__(self) -> Self:
-        if self._is_eager:
-            self._start(self._own(), has_block=True)
-        return self
-
-    async def __aenter__(self) -> Self:
-        import asyncio
-
-        if self._is_eager:
-            self._start(self._own(asyncio.get_running_loop()), has_block=True)
         return self
 
     def __exit__(self, *exc_info: object) -> None:
-        self._own().family.left_block(exc_info)
         self.close()
-
-    async def __aexit__(self, *exc_info: object) -> None:
-        self._own().family.left_block(exc_info)
-        await super().__aexit__(*exc_info)
 
     def __repr__(self) -> str:
         return f"<Following {self._name}>"
 
 
-def following(
-    name: str, run: Callable[[Handover], None], *, is_eager: bool, children: bool, is_offline: bool
-) -> Following:
+def following(name: str, run: Callable[[Handover], None]) -> Following:
     """Return the iterator over the versions that ``run`` hands over."""
     new = Following.__new__(Following)
-    new._set_up(name, run, is_eager=is_eager)
-    new._children_follow, new._is_offline = children or not is_eager, is_offline
+    new._set_up(name, run, Handover())
     return new
 
 

@@ -11,7 +11,6 @@ from typing import Final, NamedTuple
 
 import msgpack
 
-from peer.fleet.following.programs import file_names
 from peer.following.options import LOG
 from peer.progress import Fetched
 from tracker_raft.errors import P2PError
@@ -26,6 +25,11 @@ ORPHAN_S: Final = 30 * 86_400.0
 def key_of(text: str) -> str:
     """Return a file name for ``text``."""
     return hashlib.sha256(text.encode()).hexdigest()[:16]
+
+
+def file_names(files: Sequence[str]) -> list[str]:
+    """Return what stays the same when a program's files are deployed into another directory."""
+    return [(one.parent if one.stem == "__main__" else one).name for one in map(Path, files)]
 
 
 class KeptVersion(NamedTuple):

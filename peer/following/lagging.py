@@ -1,8 +1,8 @@
-"""Decides which version of a placed reference a host works on while releases overtake it. Pure.
+"""Decides which version a host works on while releases overtake it. Pure.
 
-A follower catches up by the same rules. A host that always turns to the newest version finishes
-none if releases come faster than it can fetch and switch. A host that always finishes its version
-loads a mistake that was corrected long ago. So the host *takes* one version at a time, and
+Followers and agents catch up by these rules. A host that always turns to the newest version
+finishes none if releases come faster than it can fetch and switch. A host that always finishes its
+version loads a mistake that was corrected long ago. So the host *takes* one version at a time, and
 :func:`next_course` says when it lets go.
 
 Rules

@@ -15,10 +15,9 @@ from contextlib import closing, suppress
 from dataclasses import replace
 from typing import Final, Protocol
 
-from peer.fetching.fetcher import Fetcher
 from peer.following.kept import KeptFile, KeptVersion
 from peer.following.looks import after_first
-from peer.following.options import LOG, FollowOptions
+from peer.following.options import LOG, FollowingPeer, FollowOptions
 from peer.following.versions import Failure, Versions
 from peer.progress import Fetched
 from peer.tasks import Cancel
@@ -55,11 +54,12 @@ class Lasting:
     """Gives the versions that the trackers name, across their outages. One thread uses it."""
 
     def __init__(
-        self, fetcher: Fetcher, client: TrackerClient, options: FollowOptions, to: Destination
+        self, peer: FollowingPeer, client: TrackerClient, options: FollowOptions, to: Destination
     ) -> None:
         self.last: Fetched | None = None
         """The version that was given last, and is not given again."""
-        self._fetcher, self._client, self._options, self._to = fetcher, client, options, to
+        self._peer, self._fetcher = peer, peer.fetcher
+        self._client, self._options, self._to = client, options, to
         self.outage, self._fetches = Outage(LOG, options.name), Trouble(LOG, options.name)
         self._start = Trouble(LOG, options.name)
         self._has_answer = self._has_looked_back = self._is_absent = False
@@ -125,7 +125,7 @@ class Lasting:
         options = replace(self._options, on_wait=self._waits)
         if self.last is not None and self.last.binding_age_s is None:
             options = replace(options, signed_by=after_first(options.signed_by))
-        run = Versions(self._fetcher, self._client, options, self._to.fetch, stop, self._heard)
+        run = Versions(self._peer, self._client, options, self._to.fetch, stop, self._heard)
         with closing(run.after(self.last)) as outcomes:
             for outcome in outcomes:
                 if isinstance(outcome, Failure):

@@ -8,12 +8,10 @@ from collections.abc import Callable
 from contextlib import AbstractContextManager, closing
 from dataclasses import replace
 from functools import partial
-from typing import Any, Final
+from typing import Any, TypeVar
 
 from peer.fetching.cancelling import cancellable
 from peer.fetching.fetcher import Fetcher
-from peer.fleet.following.family import FOR_WORKERS
-from peer.fleet.following.programs import Program, program_of
 from peer.following.follower import Following, Handover, following
 from peer.following.lasting import Lasting
 from peer.following.options import LOG, FollowingPeer, FollowOptions
@@ -25,11 +23,8 @@ from peer.transfer.download.latest_version import check_followed
 from peer.transfer.download.request import FetchRequest
 from tracker_raft.errors import LocalError
 
-CHILD_S: Final = 0.2
-"""A forked child waits this long, because many only run another program, or close the follower."""
-
-Load = Callable[[Fetched], object]
 Owner = Callable[[], AbstractContextManager[FollowingPeer]]
+_Handover = TypeVar("_Handover", bound=Handover)
 
 
 def iterator(
@@ -37,16 +32,13 @@ def iterator(
     dest: str | os.PathLike[str] | None,
     owner: Owner,
     cancel: threading.Event | None,
-    *,
-    load: Load | None = None,
-    children: bool = True,
     **options: Any,
 ) -> Following:
     """Return the iterator that programs get. ``owner`` gives it its peer."""
-    loads = None if load is None else (program_of(load), load)
-    run = partial(_run, FollowOptions(name, dest, **options), owner, cancel, loads)
-    is_offline = bool(options.get("offline"))
-    return following(name, run, is_eager=load is not None, children=children, is_offline=is_offline)
+    on_demand = partial(_on_demand, cancel)
+    return following(
+        name, partial(run_follower, FollowOptions(name, dest, **options), owner, cancel, on_demand)
+    )
 
 
 def checked_for(peer: FollowingPeer, options: FollowOptions) -> FollowOptions:
@@ -57,33 +49,15 @@ def checked_for(peer: FollowingPeer, options: FollowOptions) -> FollowOptions:
     return replace(options, name=name, offline=offline)
 
 
-def _run(
+def run_follower(
     options: FollowOptions,
     owner: Owner,
     cancel: threading.Event | None,
-    loads: tuple[Program, Load] | None,
-    handover: Handover,
+    deliver: Callable[[FollowingPeer, FollowOptions, _Handover, Cancel], None],
+    handover: _Handover,
 ) -> None:
-    if not handover.family.is_child:
-        _follow(options, owner, cancel, loads, handover)
-    elif not handover.closed.wait(CHILD_S):
-        try:
-            _follow(options, owner, cancel, loads, handover)
-        except Exception as error:
-            LOG.error(
-                "%s: this forked process gets no new version (%s)%s",
-                *(options.name, error, handover.family.cure or FOR_WORKERS),
-            )
-            raise
-
-
-def _follow(
-    options: FollowOptions,
-    owner: Owner,
-    cancel: threading.Event | None,
-    loads: tuple[Program, Load] | None,
-    handover: Handover,
-) -> None:
+    """Do the work of a follower's thread. ``deliver`` gives versions to the handover, until its
+    token is set."""
     with owner() as peer, cancellable(cancel, options.progress) as (token, report):
         options = checked_for(peer, options)  # in a forked child, this builds the peer again
         work, ended = peer.fetcher.work, Cancel(handover.closed, token or Cancel())
@@ -91,12 +65,7 @@ def _follow(
         stop = Cancel(ended, work.closing)
         try:
             with work.call():
-                if loads is None:
-                    _on_demand(peer, options, handover, stop, cancel)
-                else:
-                    from peer.fleet.following.loading import Loader  # most followers load nothing
-
-                    Loader(peer, options, loads[0], work.callback(loads[1]), handover, stop).run()
+                deliver(peer, options, handover, stop)
         except Exception as error:
             # The program may have stopped looking, or its task may swallow the error.
             if handover.last is not None or not handover.is_awaited:
@@ -107,14 +76,14 @@ def _follow(
 
 
 def _on_demand(
+    cancel: threading.Event | None,
     peer: FollowingPeer,
     options: FollowOptions,
     handover: Handover,
     stop: Cancel,
-    cancel: threading.Event | None,
 ) -> None:
     with closing(_ReplacedOnDemand(peer.fetcher, options, handover)) as destination:
-        lasting = Lasting(peer.fetcher, peer.client, options, destination)
+        lasting = Lasting(peer, peer.client, options, destination)
         lasting.last = handover.last
         with closing(lasting.versions(stop)) as versions:
             for fetched in versions:

@@ -10,20 +10,18 @@ from contextlib import suppress
 from typing import Final
 
 from peer.following.catching_up import Pace, goes_back, was_taken_back
+from peer.following.options import HasHalted
 from peer.progress import Progress
 from peer.tasks import Cancel, interrupted_by
 from peer.transfer.download.downloader import Cancelled
 from tracker_raft.client import TrackerClient
 from tracker_raft.client.calls.watch import changes_from
-from tracker_raft.client.features import if_supported
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.errors import (
     Compacted,
     NotFound,
     P2PError,
 )
-from tracker_raft.fleet.client.history import latest_releases
-from tracker_raft.fleet.protocol.releases import ReleaseState
 from tracker_raft.protocol.changes import Change, Place
 from tracker_raft.protocol.commands import FileRecord
 from tracker_raft.support.system import real_time as time
@@ -85,12 +83,13 @@ class CancelWhenSuperseded(Cancel):
         *,
         pace: Pace,
         history: History,
+        has_halted: HasHalted,
         linked: Callable[[], FileRecord | None] = lambda: None,
     ) -> None:
         super().__init__(*([] if cancel is None else [cancel]))
         self._client, self._name, self._record = client, name, record
         self._progress, self._clock, self._linked = progress, clock, linked
-        self._pace, self._history = pace, history
+        self._pace, self._history, self._has_halted = pace, history, has_halted
         pace.begin(record)
         self.present = record
         """The version that the name stood for at the last look-up, or None if it had none."""
@@ -150,7 +149,8 @@ class CancelWhenSuperseded(Cancel):
 
     def _judge(self, record: FileRecord, present: FileRecord, deadline: Deadline) -> None:
         """Find out whether ``record`` was taken back, also if a later release has followed."""
-        if goes_back(record, present, ()) or self._has_halted(record, deadline):
+        is_older = goes_back(record, present, ())
+        if is_older or self._has_halted(self._client, self._name, record, deadline):
             self._is_taken_back = True
             return
         if self._earlier is None:
@@ -160,14 +160,6 @@ class CancelWhenSuperseded(Cancel):
                 self._name, record, page, self._earlier, so_far=self._was_taken_back
             )
         self._is_taken_back = self._was_taken_back or goes_back(record, present, self._earlier)
-
-    def _has_halted(self, record: FileRecord, deadline: Deadline) -> bool:
-        """Whether the followed name is placed, and a switch to ``record`` has halted there."""
-        with if_supported():  # the cluster keeps no releases yet
-            histories = self._client.releases(record.name, deadline_s=deadline.rest())
-            release = latest_releases(histories, record.version).get(self._name)
-            return release is not None and release.state is ReleaseState.HALTED
-        return False
 
     def _kept_before(self, record: FileRecord, deadline: Deadline) -> list[bytes]:
         with suppress(NotFound):

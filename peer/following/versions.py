@@ -9,12 +9,12 @@ from dataclasses import replace
 from functools import partial
 from typing import NamedTuple
 
-from peer.fetching.fetcher import Fetcher
+from peer.fetching.source_errors import SourceFailed
 from peer.following import fetch_plan
 from peer.following.catching_up import Pace
 from peer.following.fetch_plan import Action, Meaning, State
 from peer.following.looks import Looks, after_first
-from peer.following.options import FollowOptions
+from peer.following.options import FollowingPeer, FollowOptions
 from peer.following.superseded import CancelWhenSuperseded, History
 from peer.progress import Fetched
 from peer.tasks import Cancel
@@ -39,13 +39,14 @@ class Versions:
 
     def __init__(
         self,
-        fetcher: Fetcher,
+        peer: FollowingPeer,
         client: TrackerClient,
         options: FollowOptions,
         fetch: Callable[[FetchRequest], Fetched],
         stop: Cancel,
         on_heard: Callable[[bool], object],
     ) -> None:
+        fetcher, self._has_halted = peer.fetcher, peer._has_halted
         self._host, self._client, self._options = fetcher.sources.host, client, options
         self._fetch, self._stop, self._on_heard = fetch, stop, on_heard
         self._looks = Looks(fetcher, client, options, stop, on_heard)
@@ -109,6 +110,7 @@ class Versions:
             *(self._client, options.name, wanted, self._stop, options.progress),
             pace=self._pace,
             history=self._history,
+            has_halted=self._has_halted,
             linked=self._looks.linked,
         )
         record = wanted or self._stand_in()
@@ -119,7 +121,7 @@ class Versions:
                 self._state = fetch_plan.looked(self._state, None)
                 return
             is_final = isinstance(error, BadRequest | LocalError | NotTrusted)
-            if is_final and (wanted is not None or not _is_of_origin(error)):
+            if is_final and (wanted is not None or not isinstance(error, SourceFailed)):
                 raise
             self._state = fetch_plan.failed(self._state, time.monotonic())
             yield Failure(record, error)
@@ -163,10 +165,3 @@ class Versions:
         """Forward the reason, unless a newer version has replaced the one that was withdrawn."""
         if self._options.on_withdrawn is not None and key == self._served:
             self._options.on_withdrawn(reason)
-
-
-def _is_of_origin(error: P2PError) -> bool:
-    """Whether the origin has failed, and not this machine."""
-    from peer.origins.files import OriginError  # only followers of an origin load it
-
-    return isinstance(error, OriginError)

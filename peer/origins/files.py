@@ -10,7 +10,8 @@ from dataclasses import field, replace
 from enum import Enum, auto
 from typing import TYPE_CHECKING, Protocol
 
-from tracker_raft.errors import LocalError, P2PError, Unavailable
+from peer.fetching.source_errors import SourceFailed
+from tracker_raft.errors import P2PError, Unavailable
 from tracker_raft.origins.protocol.operations import REASON_BYTES_MAX
 from tracker_raft.support.backoff import backoff_s
 from tracker_raft.support.net.least_rate import PROGRESS_BYTES
@@ -57,7 +58,7 @@ def how_to_allow(entry: str, more: str = "") -> str:
     )
 
 
-class OriginError(LocalError):
+class OriginError(SourceFailed):
     """An origin cannot be read from this machine. Others may be able to."""
 
     code = "origin"

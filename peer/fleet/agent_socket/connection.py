@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from urllib.parse import quote, urlencode
 
 from peer.content.manifest import FileEntry
+from peer.fetching.source_errors import NobodyServes
 from peer.fleet.agent_socket import events
 from peer.fleet.agent_socket.health import Sickness, sickness_of
 from peer.fleet.agent_socket.location import connect
@@ -43,7 +44,7 @@ class AgentSilent(AgentFailed):
     """The agent has not answered in time."""
 
 
-class AgentGaveUp(AgentFailed):
+class AgentGaveUp(AgentFailed, NobodyServes):
     """No peer has served the agent."""
 
 

@@ -1,4 +1,4 @@
-"""Warns if a fetch has delivered a version whose release halted or was undone."""
+"""Tells fetches and followers of a version whose release halted or was undone."""
 
 from __future__ import annotations
 
@@ -8,9 +8,12 @@ from typing import Final
 from peer.progress import Fetched
 from peer.trackers import Trackers
 from peer.transfer.download.request import FetchRequest
+from tracker_raft.client.features import if_supported
+from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.errors import P2PError
-from tracker_raft.fleet.client.history import warning_about
-from tracker_raft.protocol.commands import Level
+from tracker_raft.fleet.client.history import latest_releases, warning_about
+from tracker_raft.fleet.protocol.releases import ReleaseState
+from tracker_raft.protocol.commands import FileRecord, Level
 
 ASK_S: Final = 0.25
 """The time limit for asking whether the fetched version is a bad release. The files are already
@@ -34,3 +37,12 @@ def warn_of_bad_release(trackers: Trackers, request: FetchRequest, fetched: Fetc
         return
     if warning := warning_about(record, request.name, histories):
         _log.warning("%s", warning)
+
+
+def has_halted(trackers: Trackers, reference: str, record: FileRecord, deadline: Deadline) -> bool:
+    """Whether ``reference`` is placed, and a switch to ``record`` has halted there."""
+    with if_supported():  # the cluster keeps no releases yet
+        histories = trackers.releases(record.name, deadline_s=deadline.rest())
+        release = latest_releases(histories, record.version).get(reference)
+        return release is not None and release.state is ReleaseState.HALTED
+    return False

@@ -5,13 +5,14 @@ that loaded.
 
 Modules, in reading order
 -------------------------
+* :mod:`server` is the iterator that such a program gets.
 * :mod:`plan` decides what a program loads, and is pure. :mod:`loading` carries that out, and
   :mod:`load_call` calls its ``load``.
 * The plan has three sources of versions: :mod:`orders` of the host's agent, :mod:`proofs` of a
   rollout in which the follower takes no turns, and the trackers.
 * :mod:`shelf` keeps the files that a program loads, and :mod:`loaded_copy` copies them to its
   destination. :mod:`programs` tells the programs of one user apart.
-* :mod:`family` lets a follower go on in forked children, and :mod:`forkers` recognises a server's
-  workers. :mod:`under_gunicorn`, :mod:`under_uwsgi` and :mod:`under_pools` know how those start and
-  end theirs. :mod:`exits` notices how any process ends.
+* :mod:`family` lets a follower go on in forked children, and :mod:`fork_hooks` runs at each fork.
+  :mod:`forkers` recognises a server's workers. :mod:`under_gunicorn`, :mod:`under_uwsgi` and
+  :mod:`under_pools` know how those start and end theirs. :mod:`exits` notices how any process ends.
 """

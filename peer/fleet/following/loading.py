@@ -6,12 +6,14 @@ Once the program has a version, no error but its caller's deadline ends the foll
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable
 from contextlib import closing, nullcontext
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from peer.fleet.agent_socket.location import sockets_for_workers
 from peer.fleet.following import exits
+from peer.fleet.following.family import Family
 from peer.fleet.following.load_call import call_load
 from peer.fleet.following.orders import Orders, Standing
 from peer.fleet.following.plan import Action, Proof, Seen, Step, next_step, version_of
@@ -30,12 +32,30 @@ from tracker_raft.errors import BadRequest, P2PError
 from tracker_raft.protocol.commands import FileRecord
 from tracker_raft.support.output.hints import quoted_command
 
+if TYPE_CHECKING:
+    from asyncio import AbstractEventLoop
+
 FIRST_ORDER_S: Final = 10.0
 """How long a follower waits in silence for its first version."""
 RELOAD_S: Final = 5.0
 """The pause before a program that has no version at all tries again."""
 PROOF_S: Final = 2.0
 """The interval at which a follower that cannot take turns asks what the rollout has proved."""
+
+
+class ServerHandover(Handover):
+    """A handover that also has the follower's family, and the event loop in which it loads."""
+
+    def __init__(self, last: Fetched | None = None, family: Family | None = None) -> None:
+        super().__init__(last)
+        self.family = family or Family()
+        self.loop: AbstractEventLoop | None = None
+
+    def close(self, limit_s: float | None = None) -> None:
+        if self.process == os.getpid():
+            self.closed.set()
+            self.family.close()
+        super().close(limit_s)
 
 
 class Loader:
@@ -47,13 +67,13 @@ class Loader:
         options: FollowOptions,
         program: Program,
         load: Callable[[Fetched], object],
-        handover: Handover,
+        handover: ServerHandover,
         stop: Cancel,
     ) -> None:
         self._fetcher, self._options, self._load = peer.fetcher, options, load
         self._handover, self._stop, self._program = handover, stop, program.label
         self._shelf = Shelf(peer.fetcher, options, program)
-        self._lasting = Lasting(peer.fetcher, peer.client, options, self._shelf)
+        self._lasting = Lasting(peer, peer.client, options, self._shelf)
         self._trouble = Trouble(LOG, options.name)
         self._proofs = Proofs(peer, options, self._lasting.outage)
         self._loaded = handover.family.inherited

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from functools import partial
-from pathlib import Path
 from types import FrameType
 from typing import NamedTuple
+
+from peer.following.kept import file_names
 
 _PACKAGES = "peer", "tracker_raft"
 
@@ -30,11 +31,6 @@ class Program(NamedTuple):
         return " in ".join(
             [self.function, *file_names([self.command] if self.command else self.files[:1])]
         )
-
-
-def file_names(files: Sequence[str]) -> list[str]:
-    """Return what stays the same when a program is deployed into another directory."""
-    return [(one.parent if one.stem == "__main__" else one).name for one in map(Path, files)]
 
 
 def program_of(load: Callable[..., object]) -> Program:

@@ -7,6 +7,7 @@ import pytest
 from peer import Peer, Progress
 from peer.files import failpoints
 from peer.fleet.agent_socket import events
+from peer.fleet.fetching.bad_releases import has_halted
 from peer.following import superseded
 from peer.following.catching_up import Pace
 from peer.following.superseded import LOOK_S, CancelWhenSuperseded, History
@@ -41,7 +42,9 @@ class Follower:
 
     def begin(self, cancel=None):
         options = {"clock": lambda: self.now_s, "pace": self.pace, "history": History(self, "n")}
-        return CancelWhenSuperseded(self, "n", record(self.version), cancel, **options)
+        return CancelWhenSuperseded(
+            self, "n", record(self.version), cancel, has_halted=has_halted, **options
+        )
 
     def train(self, seconds, fetch_s, bytes_every_s=1, peers=1):
         """Release each second. A fetch is one piece. Returns the versions that were delivered."""

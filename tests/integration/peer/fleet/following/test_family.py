@@ -10,7 +10,7 @@ from peer.fleet.following.family import Family
 
 
 def output_of(code):
-    words = [sys.executable, "-c", f"from peer.following import family\n{code}"]
+    words = [sys.executable, "-c", f"from peer.fleet.following import family, fork_hooks\n{code}"]
     return subprocess.run(words, capture_output=True, text=True, timeout=LIMIT_S).stdout.strip()
 
 
@@ -36,7 +36,7 @@ import contextvars, subprocess
 family.FORK_S, own = 1e9, family.Family("the old version")
 contextvars.copy_context().run((load := own.loading("a new one")).__enter__)
 worker = subprocess.Popen(["sleep", "0.3"])
-family._await_loads([own], True)
+fork_hooks._await_loads([own], True)
 print(worker.poll(), own.holds_up_fork())
 """
     assert output_of(code) == "0 False"
