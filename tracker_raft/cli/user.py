@@ -11,7 +11,7 @@ from tracker_raft.cli.access import certs, revoke
 from tracker_raft.cli.common import emit_json, json_option
 from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.client import Quota, QuotaUse, TrackerClient, UserState
-from tracker_raft.client.calls.omitted import OMITTED
+from tracker_raft.client.calls.arguments import OMITTED
 from tracker_raft.client.calls.users import keys_of
 from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.operation import ID_CHARS

@@ -34,37 +34,26 @@ import json
 import logging
 import os
 import random as random_module
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Protocol, Self, TypeAlias, cast, runtime_checkable
 
 from tracker_raft.client.calls import leadership
+from tracker_raft.client.calls.arguments import LevelOrWord, address_of, lookup_of
 from tracker_raft.client.calls.authorities import AuthorityCalls
-from tracker_raft.client.calls.decode import (
-    LevelOrWord,
-    address_of,
-    count_of,
-    files_of,
-    flag_of,
-    learn_tickets,
-    lease_of,
-    lookup_of,
-    milliseconds,
-    newest_first,
-    read_reply,
-    swarm_of,
-)
+from tracker_raft.client.calls.decode import files_of, flag_of, read_reply
 from tracker_raft.client.calls.introduction import IntroductionCalls
 from tracker_raft.client.calls.invitations import InvitingCalls
 from tracker_raft.client.calls.membership import MemberCalls
 from tracker_raft.client.calls.pages import name_cursor, pages
 from tracker_raft.client.calls.publishing import PublishingCalls
 from tracker_raft.client.calls.retention import RetentionCalls
+from tracker_raft.client.calls.swarm import SwarmCalls
 from tracker_raft.client.calls.users import UserCalls
 from tracker_raft.client.calls.watch import Watch, Watches
 from tracker_raft.client.references import Reference, check_prefix, colon_hint, reference_of
-from tracker_raft.client.results import Page, PeerPage
+from tracker_raft.client.results import Page
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Clock, Deadline
 from tracker_raft.client.transport.dial import TlsClient
@@ -86,7 +75,6 @@ from tracker_raft.origins.client import OriginCalls
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.changes import place_of
 from tracker_raft.protocol.commands import FileRecord, Level, Operation, content_bytes
-from tracker_raft.protocol.fields import parse_content_hex
 from tracker_raft.protocol.name_patterns import NamePattern
 from tracker_raft.settings import NO_IDENTITY, Settings, addresses_among, trackers_meant
 from tracker_raft.support.arguments import (
@@ -190,6 +178,7 @@ def addresses_and_identity(
 @checked_methods
 class TrackerClient(
     PublishingCalls,
+    SwarmCalls,
     MemberCalls,
     RetentionCalls,
     InvitingCalls,
@@ -360,7 +349,7 @@ class TrackerClient(
         files = read_reply(operation, reply, files_of)
         if not files:
             raise NotFound(f"no file {name_or_content!r}")
-        return newest_first(files)[0]
+        return _newest_first(files)[0]
 
     def lookup_at(
         self, tracker: str | Address, name: str, *, deadline_s: Duration | None = None
@@ -371,7 +360,7 @@ class TrackerClient(
         reply = self._requester.ask(address_of(tracker), operation, deadline)
         if not (files := read_reply(operation, reply, files_of)):
             raise NotFound(f"no file {name!r}")
-        return newest_first(files)[0]
+        return _newest_first(files)[0]
 
     def lookup_all(
         self,
@@ -386,7 +375,7 @@ class TrackerClient(
         """
         operation = commands.Lookup(content=content_bytes(content))
         reply = self.call(operation, level=level, deadline_s=deadline_s)
-        return newest_first(read_reply(operation, reply, files_of))
+        return _newest_first(read_reply(operation, reply, files_of))
 
     def list(
         self,
@@ -552,153 +541,6 @@ class TrackerClient(
             lasts=deadline_s is None,
         )
 
-    # -- swarm ------------------------------------------------------------------------------------
-
-    def join(
-        self,
-        peer: str,
-        address: str | Address,
-        content: bytes | str,
-        *,
-        complete: bool = False,
-        zone: str = "",
-        lease_s: Duration = 60.0,
-        deadline_s: Duration | None = None,
-    ) -> float:
-        """Announce that ``peer`` serves ``content`` at ``address``; returns the seconds until its
-        lease expires.
-
-        A peer has one lease for all its contents. :meth:`renew` it well before it expires. Raises
-        :class:`LimitReached` if the swarm or the lease is full.
-
-        With a certificate, ``peer`` must end with the ``peer_suffix`` of its owner
-        (:class:`~tracker_raft.identity.principal.Principal`).
-        """
-        operation = commands.Join(
-            peer,
-            str(address),
-            content_bytes(content),
-            complete,
-            zone,
-            milliseconds("lease_s", lease_s),
-        )
-        return self._lease(operation, deadline_s)
-
-    def join_many(
-        self,
-        peer: str,
-        address: str | Address,
-        contents: Sequence[bytes],
-        *,
-        complete: bool = False,
-        zone: str = "",
-        lease_s: Duration = 60.0,
-        continues: bool = False,
-        deadline_s: Duration | None = None,
-    ) -> tuple[float, int]:
-        """Do a :meth:`join` for up to 100 ``contents`` in one request. Returns the seconds until
-        the lease expires, and how many of the first contents were joined before a limit.
-
-        With ``continues``, it raises :class:`NotFound` instead of opening a new lease. Raises
-        :class:`Unsupported` or :class:`UnknownOperation` before cluster version 8.
-        """
-        lease_ms = milliseconds("lease_s", lease_s)
-        operation = commands.JoinMany(
-            peer, str(address), tuple(contents), complete, zone, lease_ms, continues
-        )
-
-        def read(body: dict[str, Any]) -> tuple[float, int]:
-            if self.tickets is not None:
-                learn_tickets(self.tickets, body)
-            return lease_of(body), commands.check_int("joined", body["joined"], 1, len(contents))
-
-        return read_reply(operation, self.call(operation, deadline_s=deadline_s), read)
-
-    def complete(
-        self, peer: str, content: bytes | str, *, deadline_s: Duration | None = None
-    ) -> None:
-        """Announce that ``peer`` has all of ``content``. Raises :class:`NotFound`: join first."""
-        self.call(commands.Complete(peer, content_bytes(content)), deadline_s=deadline_s)
-
-    def leave(
-        self, peer: str, content: bytes | str = b"", *, deadline_s: Duration | None = None
-    ) -> int:
-        """Remove ``peer`` from the swarm of ``content``, or from all; returns the number of
-        swarms."""
-        operation = commands.Leave(peer, b"" if content == b"" else content_bytes(content))
-        reply = self.call(operation, deadline_s=deadline_s)
-        return read_reply(operation, reply, lambda body: count_of(body, "left"))
-
-    def renew(self, peer: str, *, deadline_s: Duration | None = None) -> float:
-        """Renew the lease of ``peer``; returns the seconds until it expires.
-
-        Raises :class:`NotFound` if there is no lease: join again.
-        """
-        return self._lease(commands.Renew(peer), deadline_s)
-
-    def _lease(
-        self, operation: commands.Join | commands.Renew, deadline_s: Duration | None
-    ) -> float:
-        reply = self.call(operation, deadline_s=deadline_s)
-        if self.tickets is not None:
-            read_reply(operation, reply, partial(learn_tickets, self.tickets))
-        return read_reply(operation, reply, lease_of)
-
-    def peers(
-        self,
-        content: Reference | bytes,
-        *,
-        limit: int = 50,
-        skip: int = 0,
-        zone: str = "",
-        level: LevelOrWord | None = None,
-        deadline_s: Duration | None = None,
-    ) -> PeerPage:
-        """List the peers that serve a version, complete ones first.
-
-        With a certificate, this also gets a ticket for the content when one is due.
-
-        Args:
-            content: ``NAME``, ``NAME@TAG``, ``NAME@vN``, a record or a content id. An unknown id
-                has no peers.
-            limit: The size of the page, from 1 to 200.
-            skip: Rotate the list, so that callers with different values get different peers.
-            zone: List the peers of this zone before all others. Trackers before 0.9.0 ignore it.
-            level: How fresh the answer must be: ``"linearizable"``, ``"session"`` or ``"local"``.
-                None means linearizable for a name, and local for a content id.
-            deadline_s: The time for the whole call with its retries, such as ``"30s"``. None uses
-                the default of the client.
-
-        Returns:
-            A :class:`PeerPage`. Iterating gives up to ``limit`` of its ``total`` peers.
-
-        Raises:
-            NotFound: The name or version does not exist.
-            BadRequest: An argument is invalid.
-            Unavailable: No tracker answered, or the cluster has no leader.
-
-        Example:
-            >>> addresses = [one.address for one in client.peers("models/a@stable")]
-        """
-        call: Callable[..., Reply] = partial(self.call, deadline_s=deadline_s)
-        if not isinstance(content, bytes | bytearray | memoryview):
-            content = reference_of(content)
-        if isinstance(content, str) and parse_content_hex(content) is None:
-            # The look-up and the listing share one deadline.
-            call = partial(self._call, deadline=self._deadline(deadline_s))
-            level = level or Level.LINEARIZABLE
-            content = self.lookup(content, level=level, deadline_s=deadline_s).content
-        level = level or Level.LOCAL
-        found, tickets = content_bytes(content), self.tickets
-        due = tickets is not None and tickets.is_due(found)
-        operation = commands.Peers(found, limit, skip, due, zone)
-        if due and tickets is not None and not tickets.of(found) and level is Level.LOCAL:
-            level = Level.SESSION  # the tracker has to know the name that was looked up
-        reply = call(operation, level=level)
-        if tickets is not None:
-            read_reply(operation, reply, partial(learn_tickets, tickets, content=found))
-        return read_reply(operation, reply, swarm_of)
-
     # -- the cluster ------------------------------------------------------------------------------
 
     def status(
@@ -819,3 +661,7 @@ class TrackerClient(
     def _deadline(self, deadline_s: Duration | None) -> Deadline:
         seconds = self.config.deadline_s if deadline_s is None else in_seconds(deadline_s)
         return Deadline(seconds, self._clock)
+
+
+def _newest_first(files: Sequence[FileRecord]) -> list[FileRecord]:
+    return sorted(files, key=lambda record: (record.name, -record.version))

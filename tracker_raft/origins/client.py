@@ -6,7 +6,8 @@ from collections.abc import Callable, Iterator, Mapping
 from functools import partial
 from typing import Any
 
-from tracker_raft.client.calls.decode import LevelOrWord, bytes_of, count_of, flag_of, read_reply
+from tracker_raft.client.calls.arguments import LevelOrWord
+from tracker_raft.client.calls.decode import bytes_of, count_of, flag_of, read_reply
 from tracker_raft.client.calls.pages import pages
 from tracker_raft.client.references import check_prefix
 from tracker_raft.client.transport.call import Reply

@@ -116,6 +116,7 @@ SUCCESSORS: Final = {
     "tracker_raft.admin.monitoring.fleet": "tracker_raft.fleet.monitoring.summary",
     "tracker_raft.admin.monitoring.fleet_stats": "tracker_raft.fleet.monitoring.stats",
     "tracker_raft.admin.shared_layers": "tracker_raft.origins.shared_layers",
+    "tracker_raft.client.calls.omitted": "tracker_raft.client.calls.arguments",
     "tracker_raft.client.calls.origins": "tracker_raft.origins.client",
     "tracker_raft.machine.handlers.origins": "tracker_raft.origins.machine.handlers",
     "tracker_raft.machine.names.listings": "tracker_raft.origins.machine.listings",

@@ -8,7 +8,7 @@ from typing import Final
 from peer.fleet.pushing.keeping import set_after_push, widen_retention
 from peer.fleet.pushing.request import COPIES, PushRequest
 from tracker_raft.client import TrackerClient
-from tracker_raft.client.calls.omitted import OMITTED
+from tracker_raft.client.calls.arguments import OMITTED
 from tracker_raft.errors import Conflict
 from tracker_raft.fleet.client.calls.copies import VersionCopies
 from tracker_raft.protocol.commands import VERSIONS_KEPT_MAX, FileRecord, NewFile

@@ -7,7 +7,8 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any
 
-from tracker_raft.client.calls.decode import bytes_of, count_of, flag_of, milliseconds, read_reply
+from tracker_raft.client.calls.arguments import milliseconds
+from tracker_raft.client.calls.decode import bytes_of, count_of, flag_of, read_reply
 from tracker_raft.client.calls.pages import check_advance, pages
 from tracker_raft.client.references import check_prefix
 from tracker_raft.client.results import AuditedChange, KeyState, OpenJoinLine

@@ -10,7 +10,8 @@ from collections.abc import Callable
 from typing import Any
 
 from tracker_raft.client.calls.access import all_keys
-from tracker_raft.client.calls.decode import address_of, count_of, flag_of
+from tracker_raft.client.calls.arguments import address_of
+from tracker_raft.client.calls.decode import count_of, flag_of
 from tracker_raft.client.calls.leadership import (
     AGAIN,
     PAUSE_S,

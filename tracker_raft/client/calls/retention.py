@@ -6,14 +6,8 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
 
-from tracker_raft.client.calls.decode import (
-    LevelOrWord,
-    count_of,
-    files_of,
-    flag_of,
-    milliseconds,
-    read_reply,
-)
+from tracker_raft.client.calls.arguments import LevelOrWord, milliseconds
+from tracker_raft.client.calls.decode import count_of, files_of, flag_of, read_reply
 from tracker_raft.client.references import Reference, name_of, reference_of
 from tracker_raft.client.results import RetentionPolicy, Tagged
 from tracker_raft.client.transport.call import Reply

@@ -10,9 +10,9 @@ from collections.abc import Sequence
 from typing import Any, Literal
 
 from tracker_raft.client.calls.access import AccessCalls
+from tracker_raft.client.calls.arguments import OMITTED, narrowing
 from tracker_raft.client.calls.decode import count_of, read_reply
 from tracker_raft.client.calls.namespaces import NamespaceCalls
-from tracker_raft.client.calls.omitted import OMITTED, narrowing
 from tracker_raft.client.calls.publishers import PublisherCalls
 from tracker_raft.client.results import KeyState, NamespaceState, Quota, QuotaUse, UserState
 from tracker_raft.errors import NotFound

@@ -14,7 +14,7 @@ from tracker_raft.cli.near_names import near_names
 from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.cli.value_types import Duration, Parsed, time_option
 from tracker_raft.client import AgentRecord, Placement, TrackerClient
-from tracker_raft.client.calls.omitted import OMITTED
+from tracker_raft.client.calls.arguments import OMITTED
 from tracker_raft.client.features import is_too_old
 from tracker_raft.client.references import reference_meant
 from tracker_raft.errors import BadRequest, NotFound, Unsupported

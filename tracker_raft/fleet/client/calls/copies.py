@@ -7,8 +7,8 @@ from contextlib import suppress
 from functools import partial
 from typing import Any
 
+from tracker_raft.client.calls.arguments import OMITTED, narrowing
 from tracker_raft.client.calls.decode import count_of, flag_of, read_reply
-from tracker_raft.client.calls.omitted import OMITTED, narrowing
 from tracker_raft.client.calls.pages import check_advance, pages
 from tracker_raft.client.features import Feature
 from tracker_raft.client.references import Reference, check_prefix, reference_of

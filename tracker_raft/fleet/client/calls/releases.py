@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from tracker_raft.client.calls.decode import LevelOrWord
+from tracker_raft.client.calls.arguments import LevelOrWord
 from tracker_raft.client.calls.pages import pages
 from tracker_raft.client.features import if_supported
 from tracker_raft.client.references import Reference, reference_of

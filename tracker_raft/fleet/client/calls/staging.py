@@ -8,8 +8,8 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Final
 
-from tracker_raft.client.calls.decode import count_of, flag_of, milliseconds, read_reply
-from tracker_raft.client.calls.omitted import OMITTED, narrowing
+from tracker_raft.client.calls.arguments import OMITTED, milliseconds, narrowing
+from tracker_raft.client.calls.decode import count_of, flag_of, read_reply
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.trust.signed_writes import SignedWrites
