@@ -17,8 +17,7 @@ from peer.transfer.announce.lease import CALL_DEADLINE_S
 from peer.transfer.announce.trackers import SKIP_MAX, PeerFinder
 from peer.transfer.download.peer_search import served_pause_s
 from tracker_raft.errors import P2PError
-from tracker_raft.fleet.client.calls.turns import turn_of
-from tracker_raft.fleet.client.results import Assignment, Turn
+from tracker_raft.fleet.client.results import Assignment, Turn, turn_of
 from tracker_raft.fleet.protocol.turns import TurnStep
 from tracker_raft.identity.tickets import RENEW_S
 from tracker_raft.protocol.commands import (

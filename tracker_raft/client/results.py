@@ -2,16 +2,23 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from dataclasses import field
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
+from tracker_raft.client.decoding import (
+    check_bytes,
+    sent_as,
+)
+from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.commands import (
     AccessRole,
     FileRecord,
     NamespaceRole,
     PeerRecord,
     RequestState,
+    check_key,
 )
 from tracker_raft.support import deprecated
 from tracker_raft.support.as_json import AsJson
@@ -48,14 +55,18 @@ class RetentionPolicy(AsJson):
 
     versions_kept: int
     """How many versions of each name are kept, besides tagged ones. 0 means the maximum."""
-    unseeded_after_s: float = 0.0
+    unseeded_after_s: float = field(
+        default=0.0, metadata=sent_as("unsourced_after_ms", required=True)
+    )
     """How long no peer may serve a version before its record marks it as unseeded. 0 means
     never."""
-    remove_unseeded_after_s: float = 0.0
+    remove_unseeded_after_s: float = field(
+        default=0.0, metadata=sent_as("remove_unsourced_after_ms", required=True)
+    )
     """How long no peer may serve an untagged version before it is removed. 0 means never."""
     dropped: tuple[str, ...] = field(default=(), compare=False)
     """The first versions that this change of the policy has dropped, as ``NAME@vN``."""
-    drops_more: bool = field(default=False, compare=False)
+    drops_more: bool = field(default=False, compare=False, metadata=sent_as("more", read=bool))
     """Whether the trackers go on through further names, and may drop more versions."""
 
     unsourced_after_s = deprecated.attribute("unsourced_after_s", "unseeded_after_s")
@@ -88,6 +99,19 @@ class Page(AsJson):
         return f"<Page of {len(self.files)} files, more={self.more}, index={self.index}>"
 
 
+def _valid_peers(rows: Iterable[Any]) -> tuple[PeerRecord, ...]:
+    """Decode the peers, skipping invalid records."""
+    peers = []
+    for row in rows:
+        with suppress(BadRequest):
+            peers.append(PeerRecord.from_wire(row))
+    return tuple(peers)
+
+
+def _text_or_empty(value: object) -> str:
+    return value if isinstance(value, str) else ""
+
+
 @dataclass(frozen=True, slots=True)
 class PeerPage(AsJson):
     """Some of the ``total`` peers of a content.
@@ -96,11 +120,11 @@ class PeerPage(AsJson):
     false.
     """
 
-    peers: tuple[PeerRecord, ...]
+    peers: tuple[PeerRecord, ...] = field(metadata=sent_as(read=_valid_peers))
     total: int
-    zone: str = ""
+    zone: str = field(default="", metadata=sent_as(read=_text_or_empty))
     """The zone whose peers come first. It is empty unless the tracker has sorted them so."""
-    only_peer: str = ""
+    only_peer: str = field(default="", metadata=sent_as(read=_text_or_empty))
     """The id of that zone's peer, if it has only one in all swarms."""
 
     def __iter__(self) -> Iterator[PeerRecord]:
@@ -113,17 +137,21 @@ class PeerPage(AsJson):
         return f"<PeerPage with {len(self.peers)} of {self.total} peers>"
 
 
+def _token_digits(value: object) -> str:
+    return check_bytes("token", value).hex()
+
+
 @dataclass(frozen=True, slots=True)
 class KeyState(AsJson):
     """A key that has or had a certificate, or was revoked."""
 
-    key: str
+    key: str = field(metadata=sent_as(read=check_key))
     """The key's id: the SHA-256 of the public key, in hexadecimal digits."""
     role: str
     """The role in the key's certificate. Like :attr:`name`, it is empty for a key that was revoked
     without having joined."""
     name: str
-    left_s: float
+    left_s: float = field(metadata=sent_as("ttl_ms"))
     """The time until the key's certificate expires."""
     revoked: bool
     age_s: float = 0.0
@@ -135,7 +163,7 @@ class KeyState(AsJson):
     """The number of names whose newest version this key published."""
     size: int = 0
     """The total bytes of all versions that this key published."""
-    line: str = ""
+    line: str = field(default="", metadata=sent_as("token", read=_token_digits))
     """The id of the join token that this key used, in hexadecimal digits. It is empty if there was
     none, or it is unknown."""
 
@@ -188,7 +216,7 @@ class AuditedChange(AsJson):
 class NamespaceState(AsJson):
     """A namespace that somebody created."""
 
-    name: str
+    name: str = field(metadata=sent_as("namespace"))
     role: str
     """The role of this client in the namespace, or empty text."""
     closed: bool
@@ -199,7 +227,7 @@ class NamespaceState(AsJson):
 class NamespaceMember(AsJson):
     """A key with a role in a namespace."""
 
-    key: str
+    key: str = field(metadata=sent_as(read=check_key))
     name: str
     """The name in the key's certificate. It is empty if the cluster forgot it."""
     role: NamespaceRole
@@ -245,7 +273,7 @@ class RequestedRole(AsJson):
     """A request for a role in a namespace."""
 
     namespace: str
-    key: str
+    key: str = field(metadata=sent_as(read=check_key))
     """The key id of the user who asks for the role. :attr:`name` is that user's name."""
     name: str
     role: NamespaceRole
@@ -253,7 +281,7 @@ class RequestedRole(AsJson):
     state: RequestState
     """The state of the request. It is ``open`` also if the namespace does not exist, or is closed
     to the requester."""
-    left_s: float
+    left_s: float = field(metadata=sent_as("ttl_ms"))
     """Time until the request ends."""
 
 
@@ -261,14 +289,14 @@ class RequestedRole(AsJson):
 class OpenJoinLine(AsJson):
     """A join token that can still be used."""
 
-    id: bytes
+    id: bytes = field(metadata=sent_as("token"))
     """The hash of the join token's secret."""
     role: AccessRole
     name: str
     """The name of those who join with the token. If it is empty, they choose one."""
     uses: int
     """How many more keys may join with the token."""
-    left_s: float
+    left_s: float = field(metadata=sent_as("ttl_ms"))
     maker: str = ""
     """The id of the key that made the join token."""
 

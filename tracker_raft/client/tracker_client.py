@@ -42,7 +42,6 @@ from typing import TYPE_CHECKING, Any, Protocol, Self, TypeAlias, cast, runtime_
 from tracker_raft.client.calls import leadership
 from tracker_raft.client.calls.arguments import LevelOrWord, address_of, lookup_of
 from tracker_raft.client.calls.authorities import AuthorityCalls
-from tracker_raft.client.calls.decode import files_of, flag_of, read_reply
 from tracker_raft.client.calls.introduction import IntroductionCalls
 from tracker_raft.client.calls.invitations import InvitingCalls
 from tracker_raft.client.calls.membership import MemberCalls
@@ -52,6 +51,11 @@ from tracker_raft.client.calls.retention import RetentionCalls
 from tracker_raft.client.calls.swarm import SwarmCalls
 from tracker_raft.client.calls.users import UserCalls
 from tracker_raft.client.calls.watch import Watch, Watches
+from tracker_raft.client.decoding import (
+    Files,
+    read_key,
+    read_reply,
+)
 from tracker_raft.client.references import Reference, check_prefix, colon_hint, reference_of
 from tracker_raft.client.results import Page
 from tracker_raft.client.transport.call import Reply
@@ -346,7 +350,7 @@ class TrackerClient(
             error.message += colon_hint(name_or_content)
             error.args = (error.message,)
             raise
-        files = read_reply(operation, reply, files_of)
+        files = read_key(operation, reply, "files", Files)
         if not files:
             raise NotFound(f"no file {name_or_content!r}")
         return _newest_first(files)[0]
@@ -358,7 +362,7 @@ class TrackerClient(
         only once."""
         operation, deadline = lookup_of(name), self._deadline(deadline_s)
         reply = self._requester.ask(address_of(tracker), operation, deadline)
-        if not (files := read_reply(operation, reply, files_of)):
+        if not (files := read_key(operation, reply, "files", Files)):
             raise NotFound(f"no file {name!r}")
         return _newest_first(files)[0]
 
@@ -375,7 +379,7 @@ class TrackerClient(
         """
         operation = commands.Lookup(content=content_bytes(content))
         reply = self.call(operation, level=level, deadline_s=deadline_s)
-        return _newest_first(read_reply(operation, reply, files_of))
+        return _newest_first(read_key(operation, reply, "files", Files))
 
     def list(
         self,
@@ -409,9 +413,7 @@ class TrackerClient(
         check_prefix(prefix)
         operation = commands.List(prefix, after, limit)
         reply = self.call(operation, level=level, deadline_s=deadline_s)
-        return read_reply(
-            operation, reply, lambda body: Page(files_of(body), flag_of(body, "more"), reply.index)
-        )
+        return read_reply(operation, reply, Page, index=reply.index)
 
     def files(
         self,
@@ -449,8 +451,7 @@ class TrackerClient(
         call = partial(self.call, level=level, deadline_s=deadline_s)
         make = partial(commands.List, prefix, limit=FILES_PAGE, match=match or "")
         pattern = NamePattern(make().match) if match else None  # the operation checks the text
-        read = FileRecord.from_wire
-        for _, page in pages(call, make, "files", read, lambda one: (one.name,), name_cursor):
+        for _, page in pages(call, make, "files", FileRecord, lambda one: (one.name,), name_cursor):
             # Any page may come from an older tracker, which ignores the pattern.
             yield from (one for one in page if pattern.matches(one.name)) if pattern else page
 
@@ -479,7 +480,7 @@ class TrackerClient(
         name = reference_of(name)
         operation = commands.Remove(name)
         reply = self._write(operation, deadline_s)
-        return read_reply(operation, reply, lambda body: files_of(body, "removed"))
+        return read_key(operation, reply, "removed", Files)
 
     def watch(
         self,
@@ -576,7 +577,7 @@ class TrackerClient(
         :class:`~tracker_raft.errors.UnknownOperation` if that tracker is older than 0.2.0."""
         operation = commands.ReadStats()
         reply = self.call(operation, deadline_s=deadline_s)
-        return read_reply(operation, reply, lambda body: dict(json.loads(body["json"])))
+        return read_key(operation, reply, "json", lambda text: dict(json.loads(text)))
 
     def transfer_leadership(
         self, to: str | None = None, *, deadline_s: Duration | None = None

@@ -2,13 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import field
 from functools import partial
 from typing import Any
 
 from tracker_raft.client.calls.arguments import LevelOrWord
-from tracker_raft.client.calls.decode import bytes_of, count_of, flag_of, read_reply
 from tracker_raft.client.calls.pages import pages
+from tracker_raft.client.decoding import (
+    decode,
+    decode_key,
+    read_key,
+    read_reply,
+    sent_as,
+)
 from tracker_raft.client.references import check_prefix
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.origins.protocol.hashed_files import hashed_name
@@ -31,12 +38,16 @@ from tracker_raft.support.values import digest_of
 PAGE = 500
 
 
+def _url_or_empty(value: object) -> str:
+    return "" if value == "" else commands.check_url(value)
+
+
 @dataclass(frozen=True, slots=True)
 class OriginState(AsJson):
     """A name that has an origin and is not published yet."""
 
-    name: str
-    url: str
+    name: str = field(metadata=sent_as(read=check_name))
+    url: str = field(metadata=sent_as(read=_url_or_empty))
     sha256: bytes
     """The expected SHA-256 of the file at the origin. It is empty if not known."""
     reason: str
@@ -58,8 +69,16 @@ class OriginState(AsJson):
     """Whether the origin serves no byte ranges, so that one peer reads all of it."""
     known: int
     """The number of pieces that were read from the origin so far."""
-    meta: Mapping[str, str] = NO_META
+    meta: Mapping[str, str] = field(default=NO_META, metadata=sent_as(read=checked_meta))
     """The metadata that the version gets."""
+
+
+def _parts_of(rows: Iterable[tuple[object, bytes]]) -> tuple[tuple[int, bytes], ...]:
+    parts = []
+    for part, hashes in rows:
+        whole = len(hashes) // CONTENT_ID_BYTES * CONTENT_ID_BYTES
+        parts.append((commands.check_int("part", part, 1, 1 << 20), bytes(hashes)[:whole]))
+    return tuple(parts)
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,12 +86,12 @@ class OriginUpdate(AsJson):
     """The state of an origin, and the parts that changed."""
 
     origin: OriginState
-    parts: tuple[tuple[int, bytes], ...]
+    parts: tuple[tuple[int, bytes], ...] = field(metadata=sent_as(read=_parts_of))
     """The changed parts, each as its number and the concatenated hashes of the pieces read so
     far."""
     revision: int
     """The revision of this state. Pass it as ``after`` to get only later changes."""
-    is_free: bool
+    is_free: bool = field(metadata=sent_as("free"))
     """Whether a part of the origin is free for a peer to claim and read."""
     peers: int
     """The number of peers that have pieces of the origin's files."""
@@ -90,7 +109,7 @@ class PartClaim(AsJson):
     """How long the claim lasts without a report."""
     bytes_s: int
     """The rate at which the peer may read the part. 0 means no limit."""
-    done: int = 0
+    done: int = field(default=0, metadata=sent_as(required=True))
     """The number of the part's pieces that were already reported."""
 
 
@@ -147,7 +166,7 @@ class OriginCalls:
         if text:
             deadline_s = self._rest_after_check(meta, deadline_s)
         reply = self.call(operation, deadline_s=deadline_s)
-        return read_reply(operation, reply, lambda body: flag_of(body, "created"))
+        return read_key(operation, reply, "created", bool)
 
     def unbind_origin(self, name: str, *, deadline_s: Duration | None = None) -> None:
         """Forget the origin of a name that is not published. Raises :class:`NotFound`."""
@@ -165,7 +184,7 @@ class OriginCalls:
         check_prefix(prefix)
         call = partial(self.call, level=level, deadline_s=deadline_s)
         make = partial(commands.Origins, prefix, limit=PAGE)
-        for _, page in pages(call, make, "origins", _state_of, lambda one: (one.name,)):
+        for _, page in pages(call, make, "origins", OriginState, lambda one: (one.name,)):
             yield from page
 
     # -- for peers --------------------------------------------------------------------------------
@@ -189,7 +208,7 @@ class OriginCalls:
         ``after``. Raises :class:`NotFound` if the name has no origin, or is published."""
         operation = commands.ReadOrigin(name, after)
         reply = self.call(operation, level=level, deadline_s=deadline_s)
-        return read_reply(operation, reply, _update_of)
+        return read_reply(operation, reply, OriginUpdate)
 
     def claim_part(
         self,
@@ -247,7 +266,7 @@ class OriginCalls:
         operation = commands.ReportPart(name, peer, part, fence, done, hashes)
         reply = self.call(operation, deadline_s=deadline_s)
         done += len(hashes) // CONTENT_ID_BYTES
-        return read_reply(operation, reply, lambda body: _terms_of(part, fence, done, body))
+        return read_reply(operation, reply, PartClaim, part=part, fence=fence, done=done)
 
     def release_part(
         self,
@@ -266,37 +285,5 @@ class OriginCalls:
         self.call(operation, deadline_s=deadline_s)
 
 
-def _state_of(row: dict[str, Any]) -> OriginState:
-    counts = "readers", "bytes_s", "manifest_bytes", "size", "pieces", "part_pieces", "known"
-    return OriginState(
-        check_name(row["name"]),
-        "" if row["url"] == "" else commands.check_url(row["url"]),
-        bytes_of(row, "sha256"),
-        str(row["reason"]),
-        bytes_of(row, "draft"),
-        in_order=flag_of(row, "in_order"),
-        meta=checked_meta(row.get("meta")),
-        **{key: count_of(row, key) for key in counts},
-    )
-
-
-def _update_of(body: dict[str, Any]) -> OriginUpdate:
-    parts = []
-    for part, hashes in body["parts"]:
-        whole = len(hashes) // CONTENT_ID_BYTES * CONTENT_ID_BYTES
-        parts.append((commands.check_int("part", part, 1, 1 << 20), bytes(hashes)[:whole]))
-    revision, is_free = count_of(body, "revision"), flag_of(body, "free")
-    peers = count_of(body, "peers")
-    return OriginUpdate(_state_of(body["origin"]), tuple(parts), revision, is_free, peers)
-
-
 def _claim_of(body: dict[str, Any]) -> PartClaim | None:
-    fence = count_of(body, "fence")
-    if not fence:
-        return None
-    return _terms_of(count_of(body, "part"), fence, count_of(body, "done"), body)
-
-
-def _terms_of(part: int, fence: int, done: int, body: dict[str, Any]) -> PartClaim:
-    lease_s, bytes_s = count_of(body, "lease_ms") / 1000, count_of(body, "bytes_s")
-    return PartClaim(part, fence, lease_s, bytes_s, done)
+    return decode(PartClaim, body) if decode_key(body, "fence", int) else None

@@ -25,7 +25,9 @@ from peer.tasks import Jobs, Scope
 from peer.trackers import Trackers
 from peer.transfer.download.downloader import Cancelled
 from peer.transfer.protocol.replies import checked_record
-from tracker_raft.client.calls.decode import read_reply
+from tracker_raft.client.decoding import (
+    read_key,
+)
 from tracker_raft.errors import NotFound, P2PError
 from tracker_raft.fleet.client.staying import ASK_S, in_the_way, listed, way_to_make_room
 from tracker_raft.fleet.protocol.inherited import inherited_runs
@@ -231,7 +233,7 @@ class Fetches:
         asked = ReadInherited(content)
         with suppress(P2PError):
             reply = self._trackers.call(asked, deadline_s=ASK_S)
-            return read_reply(asked, reply, lambda body: inherited_runs(body["inherited"]))
+            return read_key(asked, reply, "inherited", inherited_runs)
         return []
 
     def check_again(self, content: bytes) -> bool:

@@ -8,7 +8,11 @@ from typing import Final
 
 from peer.fleet.pushing.staged import push_rules
 from tracker_raft.client import RolloutHost, TrackerClient
-from tracker_raft.client.calls.decode import count_of, read_reply
+from tracker_raft.client.decoding import (
+    decode_key,
+    read_key,
+    read_reply,
+)
 from tracker_raft.client.features import if_supported
 from tracker_raft.errors import NotFound, P2PError, TooFewHosts, Unsupported
 from tracker_raft.fleet.client.staying import in_the_way, listed, staying_on
@@ -52,7 +56,7 @@ def widen_retention(client: TrackerClient, name: str, keep: int) -> None:
     """Keep a commit at cluster version 8 from dropping what ``keep`` retains."""
     asked = RetentionOf(name, ())
     with suppress(NotFound):
-        kept = read_reply(asked, client.call(asked), lambda body: count_of(body, "versions_kept"))
+        kept = read_key(asked, client.call(asked), "versions_kept", int)
         if kept < keep:
             client.call(
                 SetOwnRetention(name, min(max(keep, len(client.versions(name))), OWN_KEPT_MAX))
@@ -98,7 +102,7 @@ def misfit(client: TrackerClient, record: FileRecord, agents: Sequence[str], cop
         kept, rooms = read_reply(
             asked,
             client.call(asked, deadline_s=ASK_S),
-            lambda body: (count_of(body, "versions_kept"), [*map(int, body["rooms"])]),
+            lambda body: (decode_key(body, "versions_kept", int), [*map(int, body["rooms"])]),
         )
     except P2PError:
         return ""

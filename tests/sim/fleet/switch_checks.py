@@ -14,7 +14,7 @@ from peer.fleet.agent.heartbeat import LEASE_S
 from tests.sim.fleet.checks import Checks
 from tests.sim.fleet.promises import Promise, require
 from tests.sim.fleet.versions import read_tree
-from tracker_raft.fleet.client.calls.turns import turn_of
+from tracker_raft.fleet.client.results import turn_of
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.commands import TurnStep
 

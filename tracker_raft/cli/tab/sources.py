@@ -53,20 +53,19 @@ def names(
 ) -> list[str]:
     """Return the names that start with ``typed``, each up to its next ``/``. A whole name gets the
     ``ending``. After an ``@``, return the ``tags`` and the ``versions`` of that name."""
-    from tracker_raft.client.calls.decode import files_of, flag_of
+    from tracker_raft.client.decoding import Files, decode, decode_key
+    from tracker_raft.client.results import Page
 
     def page(after: str) -> tuple[list[str], bool]:
-        files, more = ask(
-            commands.List(typed, after, PAGE), lambda body: (files_of(body), flag_of(body, "more"))
-        )
-        return [one.name for one in files], more
+        listed = ask(commands.List(typed, after, PAGE), lambda body: decode(Page, body, index=0))
+        return [one.name for one in listed.files], listed.more
 
     name, at, _ = typed.partition("@")
     if at and not (tags or versions):
         return []
     with _asking(ctx) as ask:
         if at:
-            kept = ask(commands.Versions(name), files_of)
+            kept = ask(commands.Versions(name), lambda body: decode_key(body, "files", Files))
             tagged = {f"{name}@{tag}" for one in kept for tag, _ in one.tags if tags}
             return [*sorted(tagged), *(one.versioned for one in reversed(kept) if versions)]
         found = next_segments(typed, page)
@@ -95,7 +94,7 @@ def _asking(ctx: click.Context) -> Iterator[_Ask]:
     """
     from random import Random
 
-    from tracker_raft.client.calls.decode import read_reply
+    from tracker_raft.client.decoding import read_reply
     from tracker_raft.client.transport.deadline import Deadline
     from tracker_raft.client.transport.dial import TlsClient
     from tracker_raft.client.transport.requester import Requester

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import secrets
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from typing import Any
 
 from tracker_raft.client.calls.arguments import milliseconds
-from tracker_raft.client.calls.decode import bytes_of, count_of, flag_of, read_reply
 from tracker_raft.client.calls.pages import check_advance, pages
+from tracker_raft.client.decoding import (
+    decode,
+    read_key,
+)
 from tracker_raft.client.references import check_prefix
 from tracker_raft.client.results import AuditedChange, KeyState, OpenJoinLine
 from tracker_raft.client.transport.call import Reply
@@ -93,7 +96,7 @@ class AccessCalls:
         """Return the join tokens that can still be used, without their secrets."""
         operation = commands.Tokens()
         reply = self.call(operation, deadline_s=deadline_s)
-        return read_reply(operation, reply, lambda body: tuple(map(_line_of, body["tokens"])))
+        return read_key(operation, reply, "tokens", tuple[OpenJoinLine, ...])
 
     def end_join_line(self, line: bytes, *, deadline_s: Duration | None = None) -> None:
         """End the join token with this :attr:`OpenJoinLine.id`. Raises :class:`NotFound`."""
@@ -129,44 +132,24 @@ class AccessCalls:
         while place is not None:
             operation = commands.Audit(*place, user, prefix, milliseconds("within_s", within_s))
             reply = self.call(operation, deadline_s=deadline_s)
-            yield from read_reply(
-                operation, reply, lambda body: [*map(_change_of, body["changes"])]
-            )
-            before, place = place, read_reply(operation, reply, _next_of)
+            yield from read_key(operation, reply, "changes", _changes_of)
+            before, place = place, read_key(operation, reply, "next", _next_of)
             if place is not None:
                 check_advance(operation, reply, before, place)
 
 
-def _next_of(body: dict[str, Any]) -> Place | None:
-    return None if body["next"] is None else place_of(body["next"])
+def _next_of(value: Any) -> Place | None:
+    return None if value is None else place_of(value)
 
 
-def _change_of(row: dict[str, Any]) -> AuditedChange:
-    at = place_of((row["index"], row["position"]))
-    ago_s = count_of(row, "ago_ms") / 1000
-    words = ("user", "role", "key", "host", "action", "name", "detail")
-    return AuditedChange(at, ago_s, *(str(row[word]) for word in words))
-
-
-def _line_of(row: dict[str, Any]) -> OpenJoinLine:
-    left_s = count_of(row, "ttl_ms") / 1000
-    role, name = AccessRole(row["role"]), str(row["name"])
-    maker = str(row.get("maker", ""))
-    return OpenJoinLine(bytes_of(row, "token"), role, name, count_of(row, "uses"), left_s, maker)
+def _changes_of(rows: Iterable[dict[str, Any]]) -> list[AuditedChange]:
+    return [
+        decode(AuditedChange, row, at=place_of((row["index"], row["position"]))) for row in rows
+    ]
 
 
 def all_keys(call: Callable[[commands.Operation], Reply]) -> Iterator[KeyState]:
     """Read all keys, with one ``call`` for each page."""
     make = partial(commands.Keys, limit=KEYS_PAGE)
-    for _, page in pages(call, make, "keys", _key_of, lambda one: (one.key,)):
+    for _, page in pages(call, make, "keys", KeyState, lambda one: (one.key,)):
         yield from page
-
-
-def _key_of(row: dict[str, Any]) -> KeyState:
-    role, name = str(row["role"]), str(row["name"])
-    key, left_s = commands.check_key(row["key"]), count_of(row, "ttl_ms") / 1000
-    row = {"age_ms": 0, "names": 0, "size": 0, "token": b"", "inviter": "", **row}
-    age_s, inviter = count_of(row, "age_ms") / 1000, str(row["inviter"])
-    used = count_of(row, "names"), count_of(row, "size")
-    line = bytes_of(row, "token").hex()
-    return KeyState(key, role, name, left_s, flag_of(row, "revoked"), age_s, inviter, *used, line)

@@ -5,7 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from tracker_raft.client.calls.decode import count_of, read_reply
+from tracker_raft.client.decoding import (
+    Seconds,
+    decode_key,
+    read_reply,
+)
 from tracker_raft.client.results import AuthorityState
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Deadline
@@ -99,6 +103,6 @@ def authority_state(body: Mapping[str, Any]) -> AuthorityState:
     own, ends, last = str(found["id"]), str(found["ends"]), found["rollover"]
     if last is None:
         return AuthorityState(own, ends, in_use=own)
-    left_s = None if last["ends_ms"] is None else count_of(last, "ends_ms") / 1000
+    left_s = None if last["ends_ms"] is None else decode_key(last, "ends_ms", Seconds)
     lacking = tuple(map(str, last["lacking"]))
     return AuthorityState(str(last["id"]), ends, lacking, left_s, int(last["clients"] or 0), own)

@@ -6,7 +6,9 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
-from tracker_raft.client.calls.decode import read_reply
+from tracker_raft.client.decoding import (
+    read_key,
+)
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.transport.requester import Requester
 from tracker_raft.config import Address, ClientConfig
@@ -60,7 +62,7 @@ class InvitationStream:
             attempt_s=WAIT_S + self._config.attempt_timeout_s,
             silence_s=SILENCE_S,
         )
-        return read_reply(operation, reply, lambda body: _invitations(body["invitations"]))
+        return read_key(operation, reply, "invitations", _invitations)
 
     def close(self) -> None:
         """Close the stream, which ends a running :meth:`wait`. Idempotent."""
@@ -100,9 +102,7 @@ class InvitingCalls:
                 reply = self._requester.ask(
                     tracker, operation, deadline.within(ASK_S), silence_s=self._requester.silence_s
                 )
-                found = read_reply(
-                    operation, reply, lambda body: [str(one) for one in body["asked"]]
-                )
+                found = read_key(operation, reply, "asked", tuple[str, ...])
             except P2PError as error:
                 refusal = error
                 if deadline.left_s() <= 0:

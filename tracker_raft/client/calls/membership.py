@@ -7,11 +7,11 @@ the first time. So after an interruption, the same call continues the change.
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import field
 from typing import Any
 
 from tracker_raft.client.calls.access import all_keys
 from tracker_raft.client.calls.arguments import address_of
-from tracker_raft.client.calls.decode import count_of, flag_of
 from tracker_raft.client.calls.leadership import (
     AGAIN,
     PAUSE_S,
@@ -19,13 +19,17 @@ from tracker_raft.client.calls.leadership import (
     find_leader,
     leader_soon,
 )
+from tracker_raft.client.decoding import (
+    decode,
+    sent_as,
+)
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.transport.dial import ConnectionLost
 from tracker_raft.client.transport.requester import Requester
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest, NotFound, NoTracker, P2PError, Unavailable
 from tracker_raft.protocol import commands
-from tracker_raft.protocol.commands import AccessRole, Operation
+from tracker_raft.protocol.commands import INTEGER_MAX, AccessRole, Operation, check_int
 from tracker_raft.protocol.plain_words import in_words
 from tracker_raft.support.arguments import (
     Duration,
@@ -43,6 +47,10 @@ NOTICE_S = 3.0
 Progress = Callable[[str], object]
 
 
+def _behind(value: object) -> int | None:
+    return None if value is None else check_int("behind", value, 0, INTEGER_MAX)
+
+
 @dataclass(frozen=True, slots=True)
 class MemberState(AsJson):
     """One member, as reported by the leader."""
@@ -53,7 +61,7 @@ class MemberState(AsJson):
     """Whether the member votes. If not, it is a learner, which only receives the log so far."""
     raft: str
     endpoint: str
-    behind: int | None
+    behind: int | None = field(metadata=sent_as(read=_behind))
     """The number of log entries that the member has not acknowledged."""
 
 
@@ -162,17 +170,7 @@ def _status(requester: Requester, address: Address, deadline: Deadline) -> dict[
 
 def _members(status: dict[str, Any]) -> list[MemberState]:
     try:
-        return [
-            MemberState(
-                str(row["node"]),
-                count_of(row, "incarnation"),
-                flag_of(row, "votes"),
-                str(row["raft"]),
-                str(row["endpoint"]),
-                None if row.get("behind") is None else count_of(row, "behind"),
-            )
-            for row in status.get("members", ())
-        ]
+        return [decode(MemberState, row) for row in status.get("members", ())]
     except (KeyError, TypeError, AttributeError) as error:
         raise BadRequest(
             f"the members in the status of a tracker cannot be decoded by this version: {error!r}"

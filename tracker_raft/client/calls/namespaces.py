@@ -4,14 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from functools import partial
-from typing import Any
 
-from tracker_raft.client.calls.decode import count_of, flag_of, read_reply
 from tracker_raft.client.calls.pages import pages
+from tracker_raft.client.decoding import (
+    Seconds,
+    read_key,
+    read_reply,
+)
 from tracker_raft.client.results import NamespaceMember, NamespaceState, RequestedRole
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.protocol import commands
-from tracker_raft.protocol.commands import NamespaceRole, RequestState
+from tracker_raft.protocol.commands import NamespaceRole
 from tracker_raft.support.arguments import (
     Duration,
 )
@@ -86,7 +89,7 @@ class NamespaceCalls:
         """
         operation = commands.RequestRole(namespace, str(role), message)
         reply = self.call(operation, deadline_s=deadline_s)
-        return read_reply(operation, reply, lambda body: count_of(body, "ttl_ms") / 1000)
+        return read_key(operation, reply, "ttl_ms", Seconds)
 
     def role_requests(
         self, namespace: str = "", *, deadline_s: Duration | None = None
@@ -96,7 +99,7 @@ class NamespaceCalls:
         each page."""
         call = partial(self.call, deadline_s=deadline_s)
         make = partial(commands.RoleRequests, namespace, limit=PAGE)
-        for _, page in pages(call, make, "requests", _request_of, _place_of):
+        for _, page in pages(call, make, "requests", RequestedRole, _place_of):
             yield from page
 
     def accept_request(
@@ -110,7 +113,7 @@ class NamespaceCalls:
         """Give ``user`` the role that they asked for. Raises :class:`Conflict` if that is more than
         ``role``, and :class:`NotFound` if they do not ask."""
         operation = commands.AnswerRequest(namespace, user, str(role))
-        return read_reply(operation, self.call(operation, deadline_s=deadline_s), _member_of)
+        return read_reply(operation, self.call(operation, deadline_s=deadline_s), NamespaceMember)
 
     def refuse_request(
         self, namespace: str, user: str, *, deadline_s: Duration | None = None
@@ -118,7 +121,7 @@ class NamespaceCalls:
         """Refuse a request. ``user`` cannot repeat it before it ends. Returns who asked, and for
         which role."""
         operation = commands.AnswerRequest(namespace, user)
-        return read_reply(operation, self.call(operation, deadline_s=deadline_s), _member_of)
+        return read_reply(operation, self.call(operation, deadline_s=deadline_s), NamespaceMember)
 
     def close_namespace(self, namespace: str, *, deadline_s: Duration | None = None) -> None:
         """Show the names of a namespace only to those with a role there."""
@@ -137,7 +140,7 @@ class NamespaceCalls:
         each page."""
         call = partial(self.call, deadline_s=deadline_s)
         make = partial(commands.Namespaces, limit=PAGE)
-        for _, page in pages(call, make, "namespaces", _state_of, lambda one: (one.name,)):
+        for _, page in pages(call, make, "namespaces", NamespaceState, lambda one: (one.name,)):
             yield from page
 
     def namespace_members(
@@ -147,33 +150,11 @@ class NamespaceCalls:
         created it."""
         operation = commands.NamespaceMembers(namespace)
         reply = self.call(operation, deadline_s=deadline_s)
-        return read_reply(operation, reply, _members_of)
+        return read_key(operation, reply, "members", tuple[NamespaceMember, ...])
 
 
 def _key_of(operation: commands.Operation, reply: Reply) -> str:
-    return read_reply(operation, reply, lambda body: commands.check_key(body["key"]))
-
-
-def _state_of(row: dict[str, Any]) -> NamespaceState:
-    return NamespaceState(str(row["namespace"]), str(row["role"]), flag_of(row, "closed"))
-
-
-def _members_of(body: dict[str, Any]) -> tuple[NamespaceMember, ...]:
-    return tuple(map(_member_of, body["members"]))
-
-
-def _member_of(row: dict[str, Any]) -> NamespaceMember:
-    key = commands.check_key(row["key"])
-    return NamespaceMember(key, str(row["name"]), NamespaceRole(row["role"]))
-
-
-def _request_of(row: dict[str, Any]) -> RequestedRole:
-    who = _member_of(row)
-    left_s = count_of(row, "ttl_ms") / 1000
-    namespace, message, state = str(row["namespace"]), str(row["message"]), row["state"]
-    return RequestedRole(
-        namespace, who.key, who.name, who.role, message, RequestState(state), left_s
-    )
+    return read_key(operation, reply, "key", commands.check_key)
 
 
 def _place_of(request: RequestedRole) -> tuple[str]:

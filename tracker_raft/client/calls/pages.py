@@ -5,7 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import Any, TypeVar
 
-from tracker_raft.client.calls.decode import flag_of, read_reply
+from tracker_raft.client.decoding import (
+    Kind,
+    decoder,
+    read_key,
+    read_reply,
+)
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.commands import Operation, check_name
@@ -17,7 +22,7 @@ def pages(
     call: Callable[[Operation], Reply],
     make: Callable[..., Operation],
     what: str,
-    read: Callable[[dict[str, Any]], T],
+    kind: Kind[T],
     key: Callable[[T], tuple[str, ...]],
     cursor: Callable[[dict[str, Any]], tuple[str, ...]] = lambda body: (),
 ) -> Iterator[tuple[Reply, list[T]]]:
@@ -25,20 +30,21 @@ def pages(
 
     ``make`` builds the operation for the rows after a key, which is that of the last row so far.
     ``cursor`` reads a later key from a reply that has one, and such a page may be empty. ``what``
-    names the rows in the reply. Raises :class:`BadRequest` for a page that does not go on after the
-    one before.
+    names the rows in the reply, and ``kind`` is what each of them holds. Raises :class:`BadRequest`
+    for a page that does not go on after the one before.
     """
     after: tuple[str, ...] = ()
+    read = decoder(kind)
     while True:
         operation = make(*after)
         reply = call(operation)
-        page = read_reply(operation, reply, lambda body: [*map(read, body[what])])
+        page = read_key(operation, reply, what, lambda rows: [*map(read, rows)])
         end = max(read_reply(operation, reply, cursor), key(page[-1]) if page else ())
         if end:
             before, after = after, end
             check_advance(operation, reply, before, after)
         yield reply, page
-        if not end or not read_reply(operation, reply, lambda body: flag_of(body, "more")):
+        if not end or not read_key(operation, reply, "more", bool):
             return
 
 

@@ -6,7 +6,9 @@ import dataclasses
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from tracker_raft.client.calls.decode import flag_of, read_reply
+from tracker_raft.client.decoding import (
+    read_reply,
+)
 from tracker_raft.client.features import META_FEATURE, supports
 from tracker_raft.client.results import Published
 from tracker_raft.client.transport.call import Reply
@@ -114,12 +116,7 @@ class PublishingCalls:
 
     def _publish(self, operation: commands.Publish, deadline_s: Duration | None) -> Published:
         reply = self._write(operation, deadline_s)
-
-        def read(body: dict[str, Any]) -> Published:
-            record = FileRecord.from_wire(body["file"])
-            return Published(record, flag_of(body, "created"), (reply.index, reply.position))
-
-        return read_reply(operation, reply, read)
+        return read_reply(operation, reply, Published, at=(reply.index, reply.position))
 
     def publish_many(
         self,

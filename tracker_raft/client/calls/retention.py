@@ -4,10 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import replace
-from typing import Any
 
 from tracker_raft.client.calls.arguments import LevelOrWord, milliseconds
-from tracker_raft.client.calls.decode import count_of, files_of, flag_of, read_reply
+from tracker_raft.client.decoding import (
+    Files,
+    read_key,
+    read_reply,
+)
 from tracker_raft.client.references import Reference, name_of, reference_of
 from tracker_raft.client.results import RetentionPolicy, Tagged
 from tracker_raft.client.transport.call import Reply
@@ -71,7 +74,7 @@ class RetentionCalls:
             operation = commands.Versions(name_of(name), found[0].version if found else 0)
             left_s = deadline.rest() if found else deadline_s
             reply = self.call(operation, level=level, deadline_s=left_s)
-            found = (page := read_reply(operation, reply, files_of)) + found
+            found = (page := read_key(operation, reply, "files", Files)) + found
             if not page or not reply.body.get("more"):
                 return tuple(replace(one, tags=found[-1].tags) for one in found)
 
@@ -123,12 +126,7 @@ class RetentionCalls:
     def _tag(self, operation: commands.Tag, deadline_s: Duration | None) -> Tagged:
         with explaining_older_trackers(operation):
             reply = self._write(operation, deadline_s)
-
-        def read(body: dict[str, Any]) -> Tagged:
-            record = FileRecord.from_wire(body["file"])
-            return Tagged(record, count_of(body, "before"), flag_of(body, "changed"))
-
-        return read_reply(operation, reply, read)
+        return read_reply(operation, reply, Tagged)
 
     def untag(
         self,
@@ -175,7 +173,7 @@ class RetentionCalls:
             raise BadArgument(f"{name!r} names no tag; pass '{bare}@TAG'")
         operation = commands.Untag(bare, tag, expected)
         reply = self.call(operation, deadline_s=deadline_s)
-        return read_reply(operation, reply, lambda body: FileRecord.from_wire(body["file"]))
+        return read_key(operation, reply, "file", FileRecord)
 
     def retention(
         self, *, level: LevelOrWord = Level.LINEARIZABLE, deadline_s: Duration | None = None
@@ -183,7 +181,7 @@ class RetentionCalls:
         """Return the retention policy of the cluster."""
         operation = commands.Retention()
         reply = self.call(operation, level=level, deadline_s=deadline_s)
-        return read_reply(operation, reply, _policy_of)
+        return read_reply(operation, reply, RetentionPolicy)
 
     @deprecated.keywords(
         unsourced_after_s="unseeded_after_s", remove_unsourced_after_s="remove_unseeded_after_s"
@@ -227,14 +225,4 @@ class RetentionCalls:
         )
         operation = commands.SetRetention(versions_kept, mark_ms, remove_ms, bool(versions_kept))
         reply = self.call(operation, deadline_s=deadline_s)
-        return read_reply(operation, reply, _policy_of)
-
-
-def _policy_of(body: dict[str, Any]) -> RetentionPolicy:
-    return RetentionPolicy(
-        count_of(body, "versions_kept"),
-        count_of(body, "unsourced_after_ms") / 1000,
-        count_of(body, "remove_unsourced_after_ms") / 1000,
-        tuple(map(str, body.get("dropped", ()))),
-        bool(body.get("more")),
-    )
+        return read_reply(operation, reply, RetentionPolicy)

@@ -3,21 +3,24 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from contextlib import suppress
 from functools import partial
 from typing import Any
 
 from tracker_raft.client.calls.arguments import LevelOrWord, milliseconds
-from tracker_raft.client.calls.decode import bytes_of, count_of, lease_of, read_reply
+from tracker_raft.client.decoding import (
+    Seconds,
+    decode_key,
+    read_key,
+    read_reply,
+)
 from tracker_raft.client.references import Reference, reference_of
 from tracker_raft.client.results import PeerPage
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.config import Address
-from tracker_raft.errors import BadRequest
 from tracker_raft.identity.tickets import Tickets
 from tracker_raft.protocol import commands
-from tracker_raft.protocol.commands import FileRecord, Level, PeerRecord, check_key, content_bytes
+from tracker_raft.protocol.commands import FileRecord, Level, check_key, content_bytes
 from tracker_raft.protocol.fields import parse_content_hex
 from tracker_raft.support.arguments import Duration
 
@@ -87,7 +90,8 @@ class SwarmCalls:
         def read(body: dict[str, Any]) -> tuple[float, int]:
             if self.tickets is not None:
                 learn_tickets(self.tickets, body)
-            return lease_of(body), commands.check_int("joined", body["joined"], 1, len(contents))
+            granted_s = decode_key(body, "lease_ms", Seconds)
+            return granted_s, commands.check_int("joined", body["joined"], 1, len(contents))
 
         return read_reply(operation, self.call(operation, deadline_s=deadline_s), read)
 
@@ -104,7 +108,7 @@ class SwarmCalls:
         swarms."""
         operation = commands.Leave(peer, b"" if content == b"" else content_bytes(content))
         reply = self.call(operation, deadline_s=deadline_s)
-        return read_reply(operation, reply, lambda body: count_of(body, "left"))
+        return read_key(operation, reply, "left", int)
 
     def renew(self, peer: str, *, deadline_s: Duration | None = None) -> float:
         """Renew the lease of ``peer``; returns the seconds until it expires.
@@ -119,7 +123,7 @@ class SwarmCalls:
         reply = self.call(operation, deadline_s=deadline_s)
         if self.tickets is not None:
             read_reply(operation, reply, partial(learn_tickets, self.tickets))
-        return read_reply(operation, reply, lease_of)
+        return read_key(operation, reply, "lease_ms", Seconds)
 
     def peers(
         self,
@@ -174,7 +178,7 @@ class SwarmCalls:
         reply = call(operation, level=level)
         if tickets is not None:
             read_reply(operation, reply, partial(learn_tickets, tickets, content=found))
-        return read_reply(operation, reply, swarm_of)
+        return read_reply(operation, reply, PeerPage)
 
 
 def learn_tickets(tickets: Tickets, body: dict[str, Any], content: bytes = b"") -> None:
@@ -186,16 +190,6 @@ def learn_tickets(tickets: Tickets, body: dict[str, Any], content: bytes = b"") 
     if "signers" not in body:
         return
     signers = [check_key(key) for key in body["signers"]]
-    tickets.learn(signers, count_of(body, "time_ms"), is_new=not content)
+    tickets.learn(signers, decode_key(body, "time_ms", int), is_new=not content)
     if content and body.get("ticket"):
-        tickets.keep(content, bytes_of(body, "ticket"))
-
-
-def swarm_of(body: dict[str, Any]) -> PeerPage:
-    """Decode the peers, skipping invalid records."""
-    peers = []
-    for record in body["peers"]:
-        with suppress(BadRequest):
-            peers.append(PeerRecord.from_wire(record))
-    texts = (one if isinstance(one := body.get(key), str) else "" for key in ("zone", "only_peer"))
-    return PeerPage(tuple(peers), count_of(body, "total"), *texts)
+        tickets.keep(content, decode_key(body, "ticket", bytes))

@@ -11,15 +11,18 @@ from typing import Any, Literal
 
 from tracker_raft.client.calls.access import AccessCalls
 from tracker_raft.client.calls.arguments import OMITTED, narrowing
-from tracker_raft.client.calls.decode import count_of, read_reply
 from tracker_raft.client.calls.namespaces import NamespaceCalls
 from tracker_raft.client.calls.publishers import PublisherCalls
+from tracker_raft.client.decoding import (
+    decode,
+    decode_key,
+    read_reply,
+)
 from tracker_raft.client.results import KeyState, NamespaceState, Quota, QuotaUse, UserState
 from tracker_raft.errors import NotFound
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.access import KEY_CHARS_MIN
 from tracker_raft.protocol.commands import AccessRole, parse_content_hex
-from tracker_raft.protocol.quotas import KINDS
 from tracker_raft.support.arguments import (
     Duration,
     Size,
@@ -156,8 +159,5 @@ def invited_by(user: str, keys: Sequence[KeyState]) -> list[KeyState]:
 
 
 def _quota_of(body: dict[str, Any]) -> QuotaUse:
-    names, size, sessions = (count_of(body["used"], kind) for kind in ("names", "size", "sessions"))
-    quota, common = (
-        Quota(*(count_of(body[whose], kind) for kind in KINDS)) for whose in ("quota", "common")
-    )
-    return QuotaUse(names, size, sessions, quota, common)
+    quota, common = decode_key(body, "quota", Quota), decode_key(body, "common", Quota)
+    return decode(QuotaUse, body["used"], quota=quota, common=common)

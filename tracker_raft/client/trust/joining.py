@@ -25,7 +25,10 @@ from enum import Enum, auto
 from pathlib import Path
 from typing import Any
 
-from tracker_raft.client.calls.decode import bytes_of, read_reply
+from tracker_raft.client.decoding import (
+    decode_key,
+    read_reply,
+)
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.clocks import ask_unverified
 from tracker_raft.client.transport.deadline import Deadline
@@ -264,15 +267,15 @@ def _files_of(body: Mapping[str, Any], trackers: tuple[Address, ...]) -> dict[st
     """Return the credential files for :func:`credentials.install`, from the reply to ``enroll``."""
     addresses = dict.fromkeys([*map(str, trackers), *map(str, body["addresses"])])
     files = {
-        credentials.CERTIFICATE: bytes_of(body, "certificate"),
-        Trust.TRACKERS.value: bytes_of(body, "trackers"),
-        Trust.CLIENTS.value: bytes_of(body, "clients"),
+        credentials.CERTIFICATE: decode_key(body, "certificate", bytes),
+        Trust.TRACKERS.value: decode_key(body, "trackers", bytes),
+        Trust.CLIENTS.value: decode_key(body, "clients", bytes),
         credentials.ADDRESSES: "".join(f"{one}\n" for one in addresses).encode(),
         credentials.FORMER: credentials.former_file(one.hex() for one in body.get("former", ())),
     }
     if "trackers_key" in body:
-        files[Trust.TRACKERS.key_name] = bytes_of(body, "trackers_key")
-        files[Trust.CLIENTS.key_name] = bytes_of(body, "clients_key")
+        files[Trust.TRACKERS.key_name] = decode_key(body, "trackers_key", bytes)
+        files[Trust.CLIENTS.key_name] = decode_key(body, "clients_key", bytes)
     return files
 
 

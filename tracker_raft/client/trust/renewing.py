@@ -17,7 +17,10 @@ import threading
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from tracker_raft.client.calls.decode import bytes_of, read_reply
+from tracker_raft.client.decoding import (
+    decode_key,
+    read_reply,
+)
 from tracker_raft.client.transport import interruption
 from tracker_raft.client.transport.clocks import read_clocks
 from tracker_raft.client.transport.deadline import Clock, Deadline
@@ -217,9 +220,9 @@ def _renew(own: Credentials, requester: Requester, deadline: Deadline) -> None:
 
 def _read(body: Mapping[str, Any]) -> tuple[bytes, dict[Trust, bytes], list[str]]:
     authorities = {
-        Trust.TRACKERS: bytes_of(body, "trackers"),
-        Trust.CLIENTS: bytes_of(body, "clients"),
+        Trust.TRACKERS: decode_key(body, "trackers", bytes),
+        Trust.CLIENTS: decode_key(body, "clients", bytes),
     }
     for certificates in authorities.values():
         credentials.certificates_in(certificates)
-    return bytes_of(body, "certificate"), authorities, [*map(str, body["addresses"])]
+    return decode_key(body, "certificate", bytes), authorities, [*map(str, body["addresses"])]

@@ -12,7 +12,11 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Any, Final, NamedTuple
 
-from tracker_raft.client.calls.decode import files_of, read_reply
+from tracker_raft.client.decoding import (
+    Files,
+    read_key,
+    read_reply,
+)
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.trust.contention import Contention
@@ -185,7 +189,7 @@ class SignedWrites:
 
     def _records(self, operation: Operation, deadline: Deadline) -> tuple[FileRecord, ...]:
         with suppress(NotFound):
-            return read_reply(operation, self._ask(operation, deadline), files_of)
+            return read_key(operation, self._ask(operation, deadline), "files", Files)
         return ()
 
     def _next_of(self, names: tuple[str, ...], deadline: Deadline) -> list[Next]:

@@ -4,7 +4,10 @@ from __future__ import annotations
 
 from typing import Any, Self
 
-from tracker_raft.client.calls.decode import count_of, lease_of
+from tracker_raft.client.decoding import (
+    Seconds,
+    decode_key,
+)
 
 
 class AgentLease(float):
@@ -20,11 +23,11 @@ class AgentLease(float):
 
     @classmethod
     def of(cls, body: dict[str, Any]) -> Self:
-        lease = cls(lease_of(body))
+        lease = cls(decode_key(body, "lease_ms", Seconds))
         if "progress_ms" in body:
-            lease.progress_s = count_of(body, "progress_ms") / 1000
+            lease.progress_s = decode_key(body, "progress_ms", Seconds)
         if "swarm_lease_ms" in body:
-            lease.swarm_lease_s = count_of(body, "swarm_lease_ms") / 1000
+            lease.swarm_lease_s = decode_key(body, "swarm_lease_ms", Seconds)
         if isinstance(drops := body.get("drops"), bytes):
             lease.drops = drops
         return lease

@@ -2,9 +2,18 @@
 
 from __future__ import annotations
 
+from dataclasses import field
 from datetime import UTC, datetime
+from functools import partial
+from typing import Any
 
-from tracker_raft.fleet.protocol.agents import AgentState
+from tracker_raft.client.decoding import (
+    NOT_SENT,
+    decode,
+    is_true,
+    sent_as,
+)
+from tracker_raft.fleet.protocol.agents import AgentState, check_labels, parse_labels
 from tracker_raft.fleet.protocol.failure_codes import FailureCode, is_caused_by
 from tracker_raft.fleet.protocol.placements import RolloutState
 from tracker_raft.fleet.protocol.presence import NO_WORKERS, ServerReport
@@ -13,6 +22,8 @@ from tracker_raft.fleet.protocol.turns import SwitchState
 from tracker_raft.protocol.commands import (
     FileRecord,
 )
+from tracker_raft.protocol.fields import check_content, check_int, check_peer
+from tracker_raft.protocol.records import PUBLISHED_MS_MAX
 from tracker_raft.support.as_json import AsJson
 from tracker_raft.support.structs import dataclass
 
@@ -26,13 +37,15 @@ class Placement(AsJson):
     on: str
     """The labels that select the agents, such as ``gpu=h200,zone=a``. Empty text selects all
     agents."""
-    copies: int | None
+    copies: int | None = field(metadata=sent_as(required=True, zero_is_none=True))
     """How many of the matching agents keep the reference. None means all of them."""
     hosts: int
     """How many agents should have the reference now."""
-    left_s: float | None = None
+    left_s: float | None = field(
+        default=None, metadata=sent_as("ttl_ms", required=True, zero_is_none=True)
+    )
     """The time until the placement ends. None means that it has no end."""
-    is_pending: bool = False
+    is_pending: bool = field(default=False, metadata=sent_as("pending"))
     """Whether the reference does not exist yet, so that its hosts fetch it once it is pushed. Only
     listings set this."""
     at_once: int | str | None = None
@@ -44,16 +57,20 @@ class Placement(AsJson):
     """How long each host must run a new version before its turn ends. None means the default."""
 
 
+def _labels_of(text: object) -> dict[str, str]:
+    return parse_labels(check_labels("labels", text))
+
+
 @dataclass(frozen=True, slots=True)
 class AgentRecord(AsJson):
     """One agent as the trackers know it."""
 
-    peer: str
+    peer: str = field(metadata=sent_as(read=check_peer))
     host: str
-    labels: dict[str, str]
+    labels: dict[str, str] = field(metadata=sent_as(read=_labels_of))
     """The agent's labels, except the one that names its host."""
     store_bytes: int
-    store_limit_bytes: int | None
+    store_limit_bytes: int | None = field(metadata=sent_as(required=True, zero_is_none=True))
     """The most bytes that the agent's store may hold. None means that there is no limit."""
     state: AgentState
     seen_s: float
@@ -61,7 +78,7 @@ class AgentRecord(AsJson):
     draining: bool = False
     key: str = ""
     """The id of the agent's key, as in :attr:`KeyState.key`. Only operators see it."""
-    is_reader: bool = False
+    is_reader: bool = field(default=False, metadata=sent_as("reader"))
     """Whether the agent's key is known to have the reader role, which cannot publish."""
     late_s: float = 0.0
     """How much longer the agent gets copies only if no other can, because a spare has finished one
@@ -103,7 +120,7 @@ class Turn(AsJson):
     stale: bool = False
     """Whether the host may no longer switch to the version that it asked for. Only the reply to a
     request for a turn sets this."""
-    good: bytes = b""
+    good: bytes = field(default=b"", metadata=sent_as(read=partial(check_content, "good")))
     """The content of the last good version, while the reference names another."""
     floor: int = 0
     """The highest superseded version that the host must not switch to after a rollback."""
@@ -118,15 +135,27 @@ class Turn(AsJson):
     """What the trackers have recorded of the host's Python workers."""
 
 
+def turn_of(row: dict[str, Any]) -> Turn:
+    """Decode the ``turn`` of a reply or an assignment. Its ``content`` comes with its ``state``,
+    and the fields of ``server`` lie among its own."""
+    content = check_content("content", row["content"]) if "state" in row else b""
+    server = ServerReport._make([str(row.get(key, "")) for key in ServerReport._fields])
+    return decode(Turn, row, content=content, server=server)
+
+
 @dataclass(frozen=True, slots=True)
 class SwitchFailure(AsJson):
     """A host that failed to switch to a version."""
 
-    peer: str
+    peer: str = field(metadata=sent_as(read=check_peer))
     host: str
     message: str
-    previous: int = 0
+    previous: int = field(default=0, metadata=sent_as(required=True))
     """The version that the host returned to, or 0 for none."""
+
+
+def _time_ms(value: object) -> int:
+    return check_int("time_ms", value, 0, PUBLISHED_MS_MAX)
 
 
 @dataclass(frozen=True, slots=True)
@@ -137,7 +166,7 @@ class Release(AsJson):
     """The sequence number of this release among those of its reference."""
     version: int
     state: ReleaseState
-    time_ms: int = 0
+    time_ms: int = field(default=0, metadata=sent_as(read=_time_ms))
     """When the release began, in milliseconds since 1970, or 0 if that is unknown."""
     by: str = ""
     """The user who made the release, or empty text if that is unknown."""
@@ -168,14 +197,14 @@ class Switches(AsJson):
     name: str
     version: int
     """The version that the name refers to now, or 0 for none."""
-    at_once: int | None
+    at_once: int | None = field(metadata=sent_as(required=True, zero_is_none=True))
     """How many hosts may switch at a time. None means that there is no limit."""
     queued: int
     switching: int
     """The number of hosts that are switching, including those that return to their previous
     version."""
     failed: int
-    halted: bool
+    halted: bool = field(metadata=sent_as(read=is_true))
     failure: SwitchFailure | None = None
     """The first failed switch, if any."""
     down: int = 0
@@ -199,10 +228,10 @@ class Assignment(AsJson):
 
     name: str
     """The reference, exactly as it was placed."""
-    record: FileRecord | None
+    record: FileRecord | None = field(metadata=sent_as("file"))
     """The version that the name refers to now. None means that the name has an origin, and
     nobody has published it yet."""
-    turn: Turn = _NO_TURN
+    turn: Turn = field(default=_NO_TURN, metadata=sent_as(read=turn_of))
     fetch_only: bool = False
     """Whether the agent only fetches the files, and runs no switch command."""
     fallback: FileRecord | None = None
@@ -227,7 +256,7 @@ class Assignments(AsJson):
     copies_revision: int = 0
     held: tuple[Assignment, ...] = ()
     """The references that have no version to fetch, whose symlinks on the host stay as they are."""
-    has_releases: bool = False
+    has_releases: bool = field(default=False, metadata=sent_as("releases"))
     """Whether the cluster records releases, as it does from version 7 on."""
     wait_s: float = 0.0
     """How long the trackers of a large fleet want the next request to wait, and otherwise 0."""
@@ -237,12 +266,12 @@ class Assignments(AsJson):
 class RolloutHost(AsJson):
     """The progress of one agent in a rollout."""
 
-    peer: str
+    peer: str = field(metadata=sent_as(read=check_peer))
     host: str
     state: RolloutState
-    percent: int = 0
-    rate_bytes_s: int = 0
-    message: str = ""
+    percent: int = field(default=0, metadata=sent_as(required=True))
+    rate_bytes_s: int = field(default=0, metadata=sent_as(required=True))
+    message: str = field(default="", metadata=sent_as(required=True))
     """Why the host's fetch or switch failed."""
     switch: SwitchState | None = None
     """The state of the host's switch. None means that it is not queued, not switching and not
@@ -281,7 +310,7 @@ class RolloutHost(AsJson):
     """The programs that have left lately, and prove nothing."""
     start_id: int = 0
     """A number that changes when the agent restarts, or 0 if it is not known."""
-    keeps_restarting: bool = False
+    keeps_restarting: bool = field(default=False, metadata=NOT_SENT)
     """Whether the host's agent restarts again and again without progress. Only a wait sets this."""
 
     def has_failed_with(self, cause: FailureCode) -> bool:
@@ -310,11 +339,11 @@ class Rollout(AsJson):
     file: FileRecord | None
     """The version that the hosts should have. None means that nothing has this name now."""
     hosts: tuple[RolloutHost, ...]
-    unassigned: int = 0
+    unassigned: int = field(default=0, metadata=sent_as(required=True))
     """The number of wanted copies for which no agent is available."""
-    is_bound: bool = False
+    is_bound: bool = field(default=False, metadata=sent_as("bound"))
     """Whether the name has no version yet, and agents read its files at their origin."""
-    at_once: int | None = None
+    at_once: int | None = field(default=None, metadata=sent_as(zero_is_none=True))
     """How many hosts switch versions at a time. None means all."""
     halted: SwitchFailure | None = None
     """The failure that keeps the other hosts from switching."""
@@ -331,7 +360,7 @@ class Rollout(AsJson):
     unproven: bool = False
     """Whether no host with a switch command is left, or restarting, that could show that the
     version works."""
-    is_past: bool = False
+    is_past: bool = field(default=False, metadata=NOT_SENT)
     """Whether the release has completed and the reference has moved on since, so that ``hosts`` is
     empty. Only the result of a wait sets this."""
     soak_s: float | None = None

@@ -17,9 +17,13 @@ from dataclasses import replace
 from itertools import count
 from typing import Any, Final
 
-from tracker_raft.client.calls.decode import flag_of, read_reply
+from tracker_raft.client.decoding import (
+    decode,
+    decode_key,
+    read_reply,
+)
 from tracker_raft.client.transport.call import Reply
-from tracker_raft.fleet.client.calls.placements import PAGE, rollout_host, rollout_of
+from tracker_raft.fleet.client.calls.placements import PAGE
 from tracker_raft.fleet.client.results import Rollout, RolloutHost
 from tracker_raft.fleet.client.verdict.tally import UNCOUNTED, Standing, standing_of
 from tracker_raft.fleet.protocol.placements import ReadRollout
@@ -73,12 +77,12 @@ class RolloutPages:
         return read_reply(read, call(read), lambda body: self._take(at, body))
 
     def _take(self, at: int, body: dict[str, Any]) -> Rollout | None:
-        found, page = rollout_of(self._found.name, (), body), self._pages[at]
+        found, page = decode(Rollout, body, name=self._found.name, hosts=()), self._pages[at]
         if _state_of(found) != _state_of(self._found):
             return None
         if not page.mark or body.get("page") != page.mark:
-            hosts = [*map(rollout_host, body["hosts"])]
-            self._replace(at, hosts, has_more=flag_of(body, "more"))
+            hosts = [*decode_key(body, "hosts", tuple[RolloutHost, ...])]
+            self._replace(at, hosts, has_more=decode_key(body, "more", bool))
             page.mark = str(body.get("page", ""))
         return replace(found, hosts=tuple(one for each in self._pages for one in each.hosts))
 

@@ -5,7 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from typing import Any, Final, NamedTuple
 
-from tracker_raft.client.calls.decode import flag_of, read_reply
+from tracker_raft.client.decoding import (
+    decode_key,
+    read_reply,
+)
 from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.fleet.protocol.copies import CONTENTS_MAX, ReadRanks, ReadReasons
 from tracker_raft.protocol.fields import check_content, split_reference
@@ -62,7 +65,7 @@ def worths_on(
 
 
 def _worths(body: dict[str, Any]) -> list[Worth]:
-    return [Worth(Rank(one["rank"]), flag_of(one, "surplus")) for one in body["copies"]]
+    return [Worth(Rank(one["rank"]), decode_key(one, "surplus", bool)) for one in body["copies"]]
 
 
 def in_the_way(found: Iterable[Staying], arriving: str) -> list[Staying]:

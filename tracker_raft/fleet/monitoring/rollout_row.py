@@ -13,8 +13,8 @@ from dataclasses import field
 from itertools import accumulate
 from typing import Any, Final
 
-from tracker_raft.fleet.client.calls.placements import rollout_host, rollout_of
-from tracker_raft.fleet.client.results import RolloutHost
+from tracker_raft.client.decoding import decode
+from tracker_raft.fleet.client.results import Rollout, RolloutHost
 from tracker_raft.fleet.client.verdict import Standing, Status, Tally, Verdict, judge, standing_of
 from tracker_raft.fleet.machine.agents.rendezvous import PlacementKey
 from tracker_raft.fleet.machine.rollouts.progress import DueVersion
@@ -121,7 +121,7 @@ class RolloutRow:
             self._examine(every[start : start + SLICE], due)
         reply = {**whole, "unassigned": unassigned, "bound": due.is_bound}
         reply |= {} if due.file is None else {"file": due.file}
-        verdict = judge(rollout_of(name, (), reply), self._tally)
+        verdict = judge(decode(Rollout, reply, name=name, hosts=()), self._tally)
         terms, file = _terms(placed, whole), due.file or {}
         releases = fitting(history[:RELEASES_SHOWN], RELEASES_CHARS_MAX)
         return {
@@ -158,7 +158,7 @@ class RolloutRow:
         # Ready hosts come last, so only the first few of them are read.
         for peer in [*lacks, *has[: max(HOSTS_SHOWN - len(self._shown) - len(lacks), 0)]]:
             row = progress.row(peer, due)
-            self._shown.append((_order(host := rollout_host(row)), row))
+            self._shown.append((_order(host := decode(RolloutHost, row)), row))
             if peer not in has:
                 self._add_lacking(host)
         self._shown.sort(key=lambda one: one[0])

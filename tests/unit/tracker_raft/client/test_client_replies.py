@@ -13,8 +13,10 @@ import msgpack
 import pytest
 
 from tracker_raft.client import tracker_client
-from tracker_raft.client.calls import membership, retention, watch
-from tracker_raft.client.calls.decode import files_of, read_reply
+from tracker_raft.client.calls import membership, watch
+from tracker_raft.client.decoding import (
+    read_reply,
+)
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.known_trackers import KnownTrackers
 from tracker_raft.client.transport.requester import Requester
@@ -345,4 +347,3 @@ def test_the_tables_name_what_is_there() -> None:
     """Broken: a method is renamed and its row tries nothing."""
     for method in METHODS:
         assert callable(getattr(tracker_client.TrackerClient, method))
-    assert callable(retention._policy_of) and callable(files_of)

@@ -4,17 +4,23 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import field
 from functools import partial
 from typing import Any
 
 from tracker_raft.client.calls.arguments import OMITTED, narrowing
-from tracker_raft.client.calls.decode import count_of, flag_of, read_reply
 from tracker_raft.client.calls.pages import check_advance, pages
+from tracker_raft.client.decoding import (
+    decode_key,
+    read_key,
+    read_reply,
+    sent_as,
+)
 from tracker_raft.client.features import Feature
 from tracker_raft.client.references import Reference, check_prefix, reference_of
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.errors import NotFound
-from tracker_raft.fleet.client.calls.placements import ordered_selector, rollout_host
+from tracker_raft.fleet.client.calls.placements import ordered_selector
 from tracker_raft.fleet.client.results import AgentRecord, RolloutHost
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.commands import AgentState, FileRecord, RolloutState, check_content
@@ -31,6 +37,10 @@ PAGE = 500
 COPIES_FEATURE = Feature(commands.ReadMissingCopies(limit=1))
 
 
+def _peers(values: Sequence[object]) -> tuple[str, ...]:
+    return tuple(map(commands.check_peer, values))
+
+
 @dataclass(frozen=True, slots=True)
 class VersionCopies(AsJson):
     """The agents that should hold one version, and those that have it verified and synced to
@@ -44,10 +54,10 @@ class VersionCopies(AsJson):
     hosts: tuple[RolloutHost, ...]
     """The agents that are chosen to keep the version. One that fails stays listed until others hold
     it."""
-    holders: tuple[str, ...]
+    holders: tuple[str, ...] = field(metadata=sent_as(read=_peers))
     """The peer ids of the first 100 agents that hold the version, chosen or not."""
-    apart: str = ""
-    checked: tuple[str, ...] = ()
+    apart: str = field(default="", metadata=sent_as(required=True))
+    checked: tuple[str, ...] = field(default=(), metadata=sent_as(read=_peers))
     """The peer ids of those that are :attr:`held`, and that hash their copies again for a push."""
     on: str = ""
     """The labels that the chosen agents must have. Only :meth:`~CopyCalls.copies` reads them."""
@@ -167,7 +177,7 @@ class CopyCalls:
         name = reference_of(name)
         selector = ordered_selector(narrowing("on", on, "for any agents"))
         operation = commands.KeepVersion(name, copies, selector, apart, or_fewer, check, inherited)
-        return read_reply(operation, self.call(operation, deadline_s=deadline_s), _copies)
+        return read_reply(operation, self.call(operation, deadline_s=deadline_s), VersionCopies)
 
     def copies(self, name: Reference, *, deadline_s: Duration | None = None) -> VersionCopies:
         """Read which agents keep a version.
@@ -190,7 +200,7 @@ class CopyCalls:
         """
         name = reference_of(name)
         operation = commands.ReadCopies(name)
-        return read_reply(operation, self.call(operation, deadline_s=deadline_s), _copies)
+        return read_reply(operation, self.call(operation, deadline_s=deadline_s), VersionCopies)
 
     def missing_copies(
         self, prefix: str = "", *, deadline_s: Duration | None = None
@@ -200,7 +210,7 @@ class CopyCalls:
         check_prefix(prefix)
         call = partial(self.call, deadline_s=deadline_s)
         make = partial(commands.ReadMissingCopies, prefix, limit=PAGE)
-        for _, page in pages(call, make, "versions", _missing, _key_of):
+        for _, page in pages(call, make, "versions", MissingCopies, _key_of):
             yield from page
 
     def drain(
@@ -284,11 +294,9 @@ class CopyCalls:
         call = partial(self.call, deadline_s=deadline_s)
         found = [*pages(call, make, "copies", _held, lambda row: (row[0].hex(),))]
         rows = dict(row for _, page in found for row in page)
-        # That of the first page: a report is refused if the list has changed since.
-        revision, run = read_reply(
-            make(), found[0][0], lambda body: (count_of(body, "revision"), count_of(body, "run"))
-        )
-        return HeldCopies(revision, run, frozenset(rows), frozenset(filter(rows.get, rows)))
+        contents, needed = frozenset(rows), frozenset(filter(rows.get, rows))
+        # The revision is that of the first page: a report is refused if the list has changed since.
+        return read_reply(make(), found[0][0], HeldCopies, contents=contents, needed=needed)
 
     def report_copies(
         self,
@@ -311,11 +319,9 @@ class CopyCalls:
         room_bytes = in_bytes(room_bytes)
         fields = tuple(held), tuple(lost), room_bytes, ready, checked is not None
         operation = commands.ReportCopies(peer, revision, *fields, tuple(checked or ()))
-        return read_reply(
-            operation,
-            self.call(operation, deadline_s=deadline_s),
-            lambda body: (count_of(body, "revision"), _contents(body["refused"])),
-        )
+        reply = self.call(operation, deadline_s=deadline_s)
+        next_revision = read_key(operation, reply, "revision", int)
+        return next_revision, read_key(operation, reply, "refused", _contents)
 
     def report_failures(
         self,
@@ -351,7 +357,7 @@ class CopyCalls:
             some = tuple(asked[start : start + commands.CONTENTS_MAX])
             operation = commands.ReleaseCopies(peer, some, room_for, last_resort, only_duplicates)
             reply = self.call(operation, deadline_s=deadline_s)
-            needed |= read_reply(operation, reply, lambda body: _contents(body["needed"]))
+            needed |= read_key(operation, reply, "needed", _contents)
         return frozenset(needed)
 
 
@@ -359,33 +365,15 @@ def _contents(values: Sequence[object]) -> frozenset[bytes]:
     return frozenset(check_content("content", value) for value in values)
 
 
-def _copies(body: dict[str, Any]) -> VersionCopies:
-    return VersionCopies(
-        FileRecord.from_wire(body["file"]),
-        count_of(body, "wanted"),
-        count_of(body, "held"),
-        tuple(map(rollout_host, body["hosts"])),
-        tuple(map(commands.check_peer, body["holders"])),
-        str(body["apart"]),
-        tuple(map(commands.check_peer, body.get("checked", ()))),
-        str(body.get("on", "")),
-    )
-
-
-def _missing(row: dict[str, Any]) -> MissingCopies:
-    counts = (count_of(row, key) for key in ("version", "wanted", "held"))
-    return MissingCopies(str(row["name"]), *counts)
-
-
 def _key_of(one: MissingCopies) -> tuple[str]:
     return (f"{one.name}@v{one.version}",)
 
 
 def _held(row: dict[str, Any]) -> tuple[bytes, bool]:
-    return check_content("content", row["content"]), flag_of(row, "needed")
+    return check_content("content", row["content"]), decode_key(row, "needed", bool)
 
 
 def _needed_page(body: dict[str, Any]) -> tuple[list[tuple[str, bool]], bytes, int]:
-    rows = [(str(row["name"]), flag_of(row, "planned")) for row in body["copies"]]
+    rows = [(str(row["name"]), decode_key(row, "planned", bool)) for row in body["copies"]]
     after = check_content("after", body["after"]) if body["after"] else b""
     return rows, after, int(body.get("backed_up", 0))

@@ -9,9 +9,13 @@ from functools import partial
 from typing import Any
 
 from tracker_raft.client.calls.arguments import OMITTED, milliseconds, narrowing
-from tracker_raft.client.calls.decode import count_of, read_reply
 from tracker_raft.client.calls.pages import pages
 from tracker_raft.client.calls.swarm import learn_tickets
+from tracker_raft.client.decoding import (
+    decode,
+    decode_key,
+    read_reply,
+)
 from tracker_raft.client.features import META_FEATURE, Feature, is_too_old, supports
 from tracker_raft.client.references import Reference, reference_of
 from tracker_raft.client.transport.call import Reply
@@ -25,20 +29,17 @@ from tracker_raft.errors import (
     Unsupported,
 )
 from tracker_raft.fleet.client.agent_replies import AgentLease
-from tracker_raft.fleet.client.calls.turns import failure_of, release_of, turn_of
 from tracker_raft.fleet.client.results import (
     AgentRecord,
-    Assignment,
     Assignments,
     Placement,
     Rollout,
     RolloutHost,
 )
-from tracker_raft.fleet.protocol.agents import check_labels, join_labels, parse_labels
+from tracker_raft.fleet.protocol.agents import join_labels
 from tracker_raft.fleet.protocol.assignment_changes import KnownRows
 from tracker_raft.fleet.protocol.placements import KNOWN_BYTES_MAX
 from tracker_raft.fleet.protocol.turns import (
-    SwitchState,
     parse_at_once,
     soaks_too_early,
     turns_too_early,
@@ -54,7 +55,7 @@ from tracker_raft.origins.protocol.placed_repos import (
     round_url,
 )
 from tracker_raft.protocol import commands
-from tracker_raft.protocol.commands import AgentReport, AgentState, FileRecord, RolloutState
+from tracker_raft.protocol.commands import AgentReport, FileRecord
 from tracker_raft.protocol.wide_tags import explaining_older_trackers
 from tracker_raft.support import deprecated
 from tracker_raft.support.arguments import (
@@ -291,7 +292,7 @@ class PlacementCalls:
         """
         call = partial(self.call, deadline_s=deadline_s)
         make = partial(commands.ReadAgents, limit=PAGE, with_keys=True)
-        for _, page in pages(call, make, "agents", _agent, _peer_of):
+        for _, page in pages(call, make, "agents", AgentRecord, _peer_of):
             yield from page
 
     def rollout(self, name: Reference, *, deadline_s: Duration | None = None) -> Rollout:
@@ -318,9 +319,9 @@ class PlacementCalls:
         hosts: list[RolloutHost] = []
         found = Rollout(name, None, ())
         try:
-            for reply, page in pages(call, make, "hosts", rollout_host, _peer_of):
+            for reply, page in pages(call, make, "hosts", RolloutHost, _peer_of):
                 hosts += page
-                found = read_reply(make(), reply, partial(rollout_of, name, tuple(hosts)))
+                found = read_reply(make(), reply, Rollout, name=name, hosts=tuple(hosts))
         except NotFound as error:
             raise _with_url(error, name) from None
         return found
@@ -392,7 +393,7 @@ class PlacementCalls:
         def read(body: dict[str, Any]) -> Assignments:
             body = known.completed(body)
             self._assigned = KnownRows(body)
-            self._requester.note_fleet(_optional(body, "fleet"))
+            self._requester.note_fleet(_count_or_zero(body, "fleet"))
             for key in body.keys() & {"assignments", "kept"}:
                 body[key] = [
                     row | {"file": self._described(row["file"])} if "short" in row else row
@@ -434,108 +435,15 @@ def _peer_of(row: AgentRecord | RolloutHost) -> tuple[str]:
 
 
 def _placement(row: dict[str, Any]) -> Placement:
-    left_s = count_of(row, "ttl_ms") / 1000 or None
-    copies = count_of(row, "copies") or None
-    hosts, is_pending = count_of(row, "hosts"), row.get("pending") is True
-    at_once: int | str | None = _optional(row, "at_once") or None
-    if percent := _optional(row, "at_once_percent"):
-        at_once = f"{percent}%"
-    name, on, fetch_only = str(row["name"]), str(row["on"]), row.get("fetch_only") is True
-    return Placement(name, on, copies, hosts, left_s, is_pending, at_once, fetch_only, _soak_s(row))
+    hosts, percent = _count_or_zero(row, "at_once"), _count_or_zero(row, "at_once_percent")
+    return decode(Placement, row, at_once=f"{percent}%" if percent else hosts or None)
 
 
-def _soak_s(row: dict[str, Any]) -> float | None:
-    return count_of(row, "soak_ms") / 1000 if "soak_ms" in row else None
-
-
-def _optional(row: dict[str, Any], key: str) -> int:
-    return count_of(row, key) if key in row else 0
-
-
-def rollout_of(name: str, hosts: tuple[RolloutHost, ...], body: dict[str, Any]) -> Rollout:
-    """Decode a reply to ``rollout``, except for its hosts. Older trackers omit the later keys."""
-    return Rollout(
-        name,
-        _file(body),
-        hosts,
-        count_of(body, "unassigned"),
-        is_bound=body.get("bound") is True,
-        at_once=_optional(body, "at_once") or None,
-        halted=failure_of(body["halted"]) if "halted" in body else None,
-        blocked=failure_of(body["blocked"]) if "blocked" in body else None,
-        last_good=_optional(body, "last_good"),
-        undo=_optional(body, "undo"),
-        release=release_of(body["release"]) if "release" in body else None,
-        unproven=body.get("unproven") is True,
-        soak_s=_soak_s(body),
-    )
-
-
-def _agent(row: dict[str, Any]) -> AgentRecord:
-    labels = parse_labels(check_labels("labels", row["labels"]))
-    return AgentRecord(
-        commands.check_peer(row["peer"]),
-        str(row["host"]),
-        labels,
-        count_of(row, "store_bytes"),
-        count_of(row, "store_limit_bytes") or None,
-        AgentState(row["state"]),
-        count_of(row, "seen_ms") / 1000,
-        row.get("draining") is True,
-        str(row.get("key", "")),
-        row.get("reader") is True,
-        _optional(row, "late_ms") / 1000,
-        _optional(row, "start_id"),
-    )
-
-
-def rollout_host(row: dict[str, Any]) -> RolloutHost:
-    return RolloutHost(
-        commands.check_peer(row["peer"]),
-        str(row["host"]),
-        RolloutState(row["state"]),
-        count_of(row, "percent"),
-        count_of(row, "rate_bytes_s"),
-        str(row["message"]),
-        SwitchState(row["switch"]) if "switch" in row else None,
-        _optional(row, "previous"),
-        runs=_optional(row, "runs"),
-        down=row.get("down") is True,
-        skipped=row.get("skipped") is True,
-        retries=row.get("retries") is True,
-        switching_s=count_of(row, "switching_ms") / 1000 if "switching_ms" in row else None,
-        server=row.get("server") is True,
-        restarting=row.get("restarting") is True,
-        behind=_optional(row, "behind"),
-        code=str(row.get("code", "")),
-        presence=str(row.get("presence", "")),
-        programs=tuple(map(str, row.get("programs", ()))),
-        left=tuple(map(str, row.get("left", ()))),
-        start_id=_optional(row, "start_id"),
-    )
-
-
-def _file(body: dict[str, Any]) -> FileRecord | None:
-    return FileRecord.from_wire(body["file"]) if "file" in body else None
-
-
-def _assignment(row: dict[str, Any]) -> Assignment:
-    return Assignment(
-        str(row["name"]),
-        _file(row),
-        turn_of(row.get("turn", {})),
-        fetch_only=row.get("fetch_only") is True,
-        fallback=FileRecord.from_wire(row["fallback"]) if "fallback" in row else None,
-        check=count_of(row, "check") if "check" in row else 0,
-    )
+def _count_or_zero(row: dict[str, Any], key: str) -> int:
+    return decode_key(row, key, int) if key in row else 0
 
 
 def _assignments(body: dict[str, Any]) -> Assignments:
-    placed, kept = (
-        tuple(map(_assignment, rows)) for rows in (body["assignments"], body.get("kept", ()))
-    )
-    run, revision = (count_of(body, key) if "run" in body else 0 for key in ("run", "copies"))
-    held = tuple(map(_assignment, body.get("held", ())))
-    has_releases = body.get("releases") is True
-    rest = run, revision, held, has_releases, _optional(body, "wait_ms") / 1000
-    return Assignments(str(body["revision"]), placed, kept, *rest)
+    """Only an agent that is registered with a ``run`` gets the revision of its copies."""
+    revision = decode_key(body, "copies", int) if "run" in body else 0
+    return decode(Assignments, body, copies_revision=revision)

@@ -7,11 +7,11 @@ from typing import Any
 
 from tracker_raft.client.calls.arguments import LevelOrWord
 from tracker_raft.client.calls.pages import pages
+from tracker_raft.client.decoding import decode_key
 from tracker_raft.client.features import if_supported
 from tracker_raft.client.references import Reference, reference_of
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Deadline
-from tracker_raft.fleet.client.calls.turns import release_of
 from tracker_raft.fleet.client.results import Release
 from tracker_raft.fleet.protocol.releases import ReadReleases
 from tracker_raft.origins.protocol.placed_repos import placed_name
@@ -88,4 +88,4 @@ class ReleaseCalls:
 
 def _history_of(row: dict[str, Any]) -> tuple[str, tuple[Release, ...]]:
     split_reference(row["name"])
-    return row["name"], tuple(map(release_of, row["releases"]))
+    return row["name"], decode_key(row, "releases", tuple[Release, ...])

@@ -5,11 +5,17 @@ from __future__ import annotations
 import logging
 import secrets
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import replace
+from dataclasses import field, replace
 from typing import Any, Final
 
 from tracker_raft.client.calls.arguments import OMITTED, milliseconds, narrowing
-from tracker_raft.client.calls.decode import count_of, flag_of, read_reply
+from tracker_raft.client.decoding import (
+    decode,
+    decode_key,
+    read_key,
+    read_reply,
+    sent_as,
+)
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.trust.signed_writes import SignedWrites
@@ -52,7 +58,7 @@ class Staged(AsJson):
     """The random number that identifies this push and its lease."""
     tags: tuple[str, ...]
     lease_s: float
-    is_retry: bool
+    is_retry: bool = field(metadata=sent_as("retry"))
     """Whether this push continues an unfinished one of the same content."""
     created: bool
     """Whether the version is new. False means that the name has it already."""
@@ -70,7 +76,7 @@ class Committed(AsJson):
     file: FileRecord
     before: Mapping[str, int]
     """The version that each tag pointed at before the commit, or 0 for a new tag."""
-    is_newest: bool
+    is_newest: bool = field(metadata=sent_as("newest"))
     """Whether the bare name points at this version. False means that it points at a push that began
     later."""
     created: bool
@@ -115,7 +121,7 @@ class StagingCalls:
         for that call, the position of this push among others."""
         operation = commands.CheckPush(name, b"", 0, _tags(tags), copies, _selector(on), or_fewer)
         reply = self.call(operation, deadline_s=deadline_s)
-        return read_reply(operation, reply, lambda body: count_of(body, "began"))
+        return read_key(operation, reply, "began", int)
 
     def stage(
         self,
@@ -180,13 +186,22 @@ class StagingCalls:
             return signer.staged(plain, read_reply(plain.question, reply, _version))
 
         def read(body: dict[str, Any]) -> Staged:
-            flags = flag_of(body, "retry"), flag_of(body, "created")
-            file = FileRecord.from_wire(body["file"])
+            staged = decode(
+                Staged,
+                body,
+                push=push,
+                tags=plain.tags,
+                lease_s=lease_s,
+                meta=given,
+                job=job,
+                without_copies=without_copies,
+            )
+            file = staged.file
             # The commit signs this record, so the trackers must not choose what it says.
             said = file.name, file.content, file.size, file.manifest_bytes, file.piece_bytes
             if said != (name, plain.content, *numbers):
                 raise ValueError("the record of another file")
-            return Staged(file, push, plain.tags, lease_s, *flags, given, job, without_copies)
+            return staged
 
         reply = self._sign_and_run(plain, signed, deadline)
         if "overtaken" in reply.body:
@@ -247,16 +262,15 @@ class StagingCalls:
 
         def signed(signer: PushSigner) -> Operation:
             renew = commands.RenewStage(*_lease(staged))
-            after_ms = read_reply(renew, self._within(renew, deadline), _after_ms)
+            after_ms = read_key(renew, self._within(renew, deadline), "after_ms", int)
             return signer.committed(plain, file, after_ms)
 
         def read(body: dict[str, Any]) -> Committed | None:
-            if not flag_of(body, "committed"):
+            if not decode_key(body, "committed", bool):
                 return None
             versions = (check_int("before", one, 0, VERSION_MAX) for one in body["before"])
             before = dict(zip(staged.tags, versions, strict=True))
-            flags = flag_of(body, "newest"), flag_of(body, "created")
-            return Committed(FileRecord.from_wire(body["file"]), before, *flags)
+            return decode(Committed, body, before=before)
 
         done = read_reply(plain, self._sign_and_run(plain, signed, deadline), read)
         if done is not None:
@@ -278,7 +292,7 @@ class StagingCalls:
         whether it was committed before, which is not undone."""
         operation = commands.EndStage(*_lease(staged))
         reply = self.call(operation, deadline_s=deadline_s)
-        return read_reply(operation, reply, lambda body: flag_of(body, "committed"))
+        return read_key(operation, reply, "committed", bool)
 
     def _within(self, operation: Operation, deadline: Deadline) -> Reply:
         return self.call(operation, deadline_s=deadline.rest())
@@ -313,7 +327,3 @@ def _lease(staged: Staged) -> tuple[str, bytes, int]:
 
 def _version(body: dict[str, Any]) -> int:
     return check_int("version", body["version"], 1, VERSION_MAX)
-
-
-def _after_ms(body: dict[str, Any]) -> int:
-    return count_of(body, "after_ms")

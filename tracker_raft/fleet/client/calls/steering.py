@@ -7,7 +7,9 @@ from contextlib import contextmanager
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
-from tracker_raft.client.calls.decode import count_of, read_reply
+from tracker_raft.client.decoding import (
+    read_key,
+)
 from tracker_raft.client.features import if_supported
 from tracker_raft.client.references import Reference, reference_of
 from tracker_raft.client.results import PeerPage, Published, Tagged
@@ -85,7 +87,7 @@ class SteeringCalls:
         operation = commands.SkipHost(name, host)
         with if_supported():
             reply = self.call(operation, deadline_s=deadline_s)
-            return read_reply(operation, reply, lambda body: count_of(body, "skipped"))
+            return read_key(operation, reply, "skipped", int)
         raise Unsupported(
             f"a host can be skipped only from cluster version {ROLLOUTS_SINCE} on. Upgrade all "
             f"trackers to release {SOFTWARE_SINCE[ROLLOUTS_SINCE]} or later. Nothing was done"

@@ -5,18 +5,20 @@ from __future__ import annotations
 
 import logging
 import math
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from functools import partial
 from typing import Any, Final
 
-from tracker_raft.client.calls.decode import read_reply
+from tracker_raft.client.decoding import (
+    decode,
+    read_key,
+)
 from tracker_raft.client.references import Reference, reference_of
 from tracker_raft.client.transport.deadline import Clock, Deadline
 from tracker_raft.client.transport.outages import Trouble, are_reported
 from tracker_raft.errors import NotFound, NoTracker, OutcomeUnknown, P2PError, Unavailable
 from tracker_raft.fleet.client.calls.placements import PlacementCalls
-from tracker_raft.fleet.client.calls.turns import release_of
 from tracker_raft.fleet.client.results import Release, Rollout
 from tracker_raft.fleet.client.rollout_pages import FEW_HOSTS, RolloutPages
 from tracker_raft.fleet.client.rollout_wait import RolloutFailed, Wait, WaitFailure, heir
@@ -282,11 +284,12 @@ class Waiter:
         """Read the releases of one reference. It sorts first among those that begin with it."""
         read = ReadReleases(split_reference(name)[0], prefix=name, limit=1)
 
-        def decode(body: dict[str, Any]) -> list[Release]:
-            rows = (row for row in body["references"] if row["name"] == name)
-            return [release_of(one) for row in rows for one in row["releases"]]
+        def releases_in(rows: Iterable[dict[str, Any]]) -> list[Release]:
+            own = (row for row in rows if row["name"] == name)
+            return [decode(Release, one) for row in own for one in row["releases"]]
 
-        return read_reply(read, self._client.call(read, deadline_s=self._ask_s()), decode)
+        reply = self._client.call(read, deadline_s=self._ask_s())
+        return read_key(read, reply, "references", releases_in)
 
     def _late(self, outage: P2PError | None) -> str:
         """Return why the wait has run out of time, or an empty string if it goes on."""

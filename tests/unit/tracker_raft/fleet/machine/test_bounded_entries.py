@@ -7,7 +7,8 @@ from fleet.copy_fleet import Fleet
 from fleet.rollout_driver import BARE, NAME, Hosts
 from machine_driver import content
 
-from tracker_raft.fleet.client.calls.placements import rollout_host, rollout_of
+from tracker_raft.client.decoding import decode
+from tracker_raft.fleet.client.results import Rollout
 from tracker_raft.fleet.client.verdict import Status, judge
 from tracker_raft.fleet.machine.copies import many, offers
 from tracker_raft.fleet.machine.copies.choice import Choice
@@ -179,7 +180,7 @@ def test_a_pending_release_does_not_look_complete_between_slices(command):
 
     def status():
         reply = hosts.rollout()
-        return judge(rollout_of(NAME, tuple(map(rollout_host, reply["hosts"])), reply)).status
+        return judge(decode(Rollout, reply, name=NAME)).status
 
     assert status() is Status.BLOCKED
     hosts.ok(command)
