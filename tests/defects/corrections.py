@@ -41,7 +41,7 @@ from tracker_raft.raft.membership.refusals import Refusal
 from tracker_raft.raft.pipeline import LogPipeline
 from tracker_raft.raft.proposals.forwarding import Forwarding
 from tracker_raft.raft.proposals.queue import ProposalQueue
-from tracker_raft.raft.proposals.read_index import ReadBarrier
+from tracker_raft.raft.proposals.read_index import Reads
 from tracker_raft.raft.snapshot.manager import SnapshotManager
 from tracker_raft.raft.startup import verify
 from tracker_raft.server import time_slices
@@ -219,21 +219,21 @@ SENT_AGAIN_FOR_EACH_ANSWER = wrapped(Engine, "deliver", _delivered)
 
 
 def _returned(
-    genuine: Any, queue: ProposalQueue, number: int, replies: Any, node: str, now_s: float = 0.0
+    genuine: Any, queue: ProposalQueue, number: int, replies: Any, node: str, now_s: float
 ) -> bool:
-    asked, _ = queue._forwarded.get(number, (node, []))
+    asked, _ = queue._in_flight.get(number, (node, []))
     return bool(genuine(queue, number, replies, asked, now_s))
 
 
 ANSWERED_BY_ANYONE = wrapped(ProposalQueue, "returned", _returned)
 
 
-def _granted(genuine: Any, barrier: ReadBarrier, number: int, index: int | None, node: str) -> bool:
-    asked, _ = barrier._asked.get(number, (node, []))
-    return bool(genuine(barrier, number, index, asked))
+def _granted(genuine: Any, reads: Reads, number: int, index: int | None, node: str) -> bool:
+    asked = reads._rounds.get(number)
+    return bool(genuine(reads, number, index, asked.leader if asked else node))
 
 
-READS_GRANTED_BY_ANYONE = wrapped(ReadBarrier, "index_received", _granted)
+READS_GRANTED_BY_ANYONE = wrapped(Reads, "returned", _granted)
 
 
 def _lagged(genuine: Any, engine: Engine, node: EngineNode) -> None:

@@ -403,7 +403,7 @@ RECORD: dict[str, dict[str, Defect]] = {
             ByTest(
                 without.READS_GRANTED_BY_ANYONE,
                 f"{RAFT}proposals/test_read_index.py::test_only_who_was_asked_grants_a_read",
-                r"\[\('a', 0\)\] == \[\]",
+                r"\[\('a', 'ok'\)\] == \[\]",
             ),
         ),
         "answer-to-another-process": Defect(
@@ -476,10 +476,10 @@ RECORD: dict[str, dict[str, Defect]] = {
             "2026-11-22",
             UNKNOWN,
             ByTest(
-                instead(forwarding, "check_forwarded", lambda *_: [""]),
+                instead(forwarding, "check_forwarded", lambda *packed: [""] * len(packed)),
                 f"{RAFT}proposals/test_forwarding.py::"
                 "test_only_one_known_operation_comes_into_the_log",
-                r'assert \(refusal\["error"\], nowhere\)',
+                "only the other one is logged",
             ),
         ),
         "used-up-terms": Defect(

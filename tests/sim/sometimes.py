@@ -23,7 +23,7 @@ from tracker_raft.raft.engine import filters
 from tracker_raft.raft.log.journal import SegmentJournal
 from tracker_raft.raft.membership.members import Membership
 from tracker_raft.raft.proposals.queue import ProposalQueue
-from tracker_raft.raft.proposals.read_index import ReadBarrier
+from tracker_raft.raft.proposals.read_index import Reads
 from tracker_raft.raft.snapshot.manager import SnapshotManager
 from tracker_raft.raft.transport.durability_gate import DurabilityGate
 
@@ -43,8 +43,8 @@ def _some(returned: object, queue: object, batch: list[object], *args: object) -
     return bool(batch)
 
 
-def _waiting(returned: object, barrier: ReadBarrier) -> bool:
-    return bool(barrier.waiting)
+def _waiting(returned: object, reads: Reads) -> bool:
+    return bool(reads.waiting)
 
 
 def _dropped(returned: filters.Filtered, *args: object) -> bool:
@@ -63,7 +63,7 @@ PATHS: dict[str, tuple[Any, str, When]] = {
     "a lease ended": (SwarmTable, "_end", _always),
     "a request for votes held": (Elections, "pre_vote_requested", _always),
     "a forwarded write tried again": (ProposalQueue, "_put_back", _some),
-    "a read that outlives its leader": (ReadBarrier, "lost_leadership", _waiting),
+    "a read that outlives its leader": (Reads, "lost_leadership", _waiting),
 }
 MEMBER_PATHS: dict[str, tuple[Any, str, When]] = {
     "a change of the members truncated": (Membership, "cut", _true),

@@ -24,7 +24,7 @@ from tests.sim.sometimes import counting, expected  # noqa: E402
 from tests.sim.stale_acknowledgements import Story  # noqa: E402
 from tests.sim.violations import Rule, Violation  # noqa: E402
 from tracker_raft.machine.names.registry import Registry  # noqa: E402
-from tracker_raft.raft.proposals.read_index import ReadBarrier  # noqa: E402
+from tracker_raft.raft.proposals.read_index import Reads  # noqa: E402
 
 PLAIN_SEEDS = 40
 OTHER_SEEDS = 30
@@ -157,7 +157,7 @@ def test_a_mutant_that_raises_is_no_canary() -> None:
     counts as caught."""
 
     def hollow(stack: ExitStack) -> None:
-        raises = patch.object(ReadBarrier, "begin_round", lambda barrier, *_: barrier.renamed)
+        raises = patch.object(Reads, "_begin_round", lambda reads, *_: reads.renamed)
         stack.enter_context(raises)
 
     with pytest.raises(WrongViolation, match="renamed"):

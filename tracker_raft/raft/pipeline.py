@@ -64,7 +64,7 @@ class LogPipeline:
             if full or engine.raftLastApplied != applied:
                 self._applier.step()
                 proposals.note_leadership(now_s, full=full)
-            proposals.answer_reads(now_s)
+            proposals.reads.wake(now_s)
         outgoing.flush()
         if engine.may_tick and (engine.has_more or proposals.may_propose(now_s)):
             self._steps.request(self.step_kind)

@@ -8,7 +8,7 @@ serve all of it. An idle replica sleeps until its next deadline.
 The order of a step is the safety argument (S4, S5 of the library's defects):
 
 1. A leader packs the operations that wait into an entry and appends it to its log, unless they
-   gather while an entry is on its way (:meth:`Proposer.gathers`). A follower forwards them.
+   gather while an entry is on its way (:meth:`Proposals._gathers`). A follower forwards them.
 2. The engine ticks: commit, apply (callbacks answer proposers), send.
 3. Messages leave, and the disk gets the new journal records. What promises durability leaves when
    they are durable (:mod:`tracker_raft.raft.transport.outgoing`).
@@ -127,7 +127,7 @@ class Replica:
         )
         stored = recovered.stored_history
         self._history = HistoryKeeper(config, self.membership, engine, journal, links, stored)
-        listeners = self._elections, self._proposals, self._divergence, self._history
+        listeners = self._elections, self._proposals.reads, self._divergence, self._history
         self._applier = ConfigurationApplier(
             config, self.membership, engine, journal, links, listeners, self._history
         )
@@ -233,7 +233,7 @@ class Replica:
 
     def budgets(self) -> tuple[BudgetUse, BudgetUse]:
         """Return how much of the limits on writes and on reads in progress is used."""
-        admission, reads = self.admission, self._proposals.reads.places
+        admission, reads = self.admission, self._proposals.reads.slots
         writes = BudgetUse("writes", admission.under_way, admission.limit, admission.refused)
         return writes, reads.use("reads")
 
@@ -332,7 +332,8 @@ class Replica:
         self._elections.close()
         self.snapshots.close()
         stopping = ShuttingDown("this tracker is stopping; not run")
-        self._proposals.refuse_all(stopping)
+        self._proposals.queue.refuse_all(stopping)
+        self._proposals.reads.refuse_all(stopping)
         self._reconfiguration.refuse_all(stopping)
 
     # -- steps (StepTaker) -------------------------------------------------------------------------
@@ -465,7 +466,7 @@ class Replica:
     def link_down(self, node: str) -> None:
         self._steps.guarded(self.engine.link_down, node)
         self._outgoing.link_down(node)
-        self._proposals.link_lost(node)
+        self._proposals.forwarding.link_lost(node)
         if not self._steps.stopped:
             self._elections.link_down(node)
         self.kick()

@@ -11,12 +11,10 @@ from tracker_raft.machine import TrackerMachine
 from tracker_raft.machine.names.registry import Registry
 from tracker_raft.machine.sessions import SessionTable
 from tracker_raft.machine.swarm.swarm_table import SwarmTable
-from tracker_raft.protocol.wire import Message
-from tracker_raft.raft.proposals.forwarding import Forwarding
 from tracker_raft.raft.proposals.logical_clock import LogicalClock
-from tracker_raft.raft.proposals.pending import PendingOperation
+from tracker_raft.raft.proposals.pending import Pending
 from tracker_raft.raft.proposals.queue import ProposalQueue
-from tracker_raft.raft.proposals.read_index import ReadBarrier, Reads
+from tracker_raft.raft.proposals.read_index import Reads
 from tracker_raft.server.watches import Watches
 
 
@@ -28,33 +26,33 @@ def replies_forgotten(stack: ExitStack) -> None:
 def reads_unconfirmed(stack: ExitStack) -> None:
     """A leader answers reads on its own word, which it may not be any more."""
 
-    genuine = ReadBarrier.begin_round
+    def on_its_word(self: Reads, now_s: float) -> None:
+        reads, self.waiting = self.waiting, []
+        for read in reads:
+            self._grant(read, self._engine.raftCommitIndex)
 
-    def on_its_word(self: ReadBarrier, commit: int, now_s: float) -> int | None:
-        with patch.object(self, "members", 1):
-            return genuine(self, commit, now_s)
-
-    stack.enter_context(patch.object(ReadBarrier, "begin_round", on_its_word))
+    stack.enter_context(patch.object(Reads, "_begin_round", on_its_word))
 
 
 def reads_at_once(stack: ExitStack) -> None:
     """A read that was given its index does not wait until that is applied where it is answered."""
+    genuine = Reads._grant
 
-    def at_once(self: Reads, asked: Any, index: int, deadline_s: float) -> None:
-        asked.answer(None)
+    def at_once(self: Reads, read: Any, index: int) -> None:
+        genuine(self, read, index if read.granted else 0)
 
-    stack.enter_context(patch.object(Reads, "when_applied", at_once))
+    stack.enter_context(patch.object(Reads, "_grant", at_once))
 
 
 def probes_of_any_term(stack: ExitStack) -> None:
     """A read is confirmed for a leader of an older term, too."""
-    genuine = Forwarding._on_probe
+    genuine = Reads.probe_received
 
-    def obliging(self: Forwarding, node: str, message: Message) -> None:
-        with patch.object(self, "_engine", SimpleNamespace(raftCurrentTerm=message["term"])):
-            genuine(self, node, message)
+    def obliging(self: Reads, node: str, term: int, number: int) -> None:
+        with patch.object(self, "_engine", SimpleNamespace(raftCurrentTerm=term)):
+            genuine(self, node, term, number)
 
-    stack.enter_context(patch.object(Forwarding, "_on_probe", obliging))
+    stack.enter_context(patch.object(Reads, "probe_received", obliging))
 
 
 def replies_trimmed_early(stack: ExitStack) -> None:
@@ -76,7 +74,7 @@ def unknown_told_as_not_run(stack: ExitStack) -> None:
     """A write that was handed on and got no answer in time is said not to have happened."""
     genuine = ProposalQueue._expire
 
-    def certain(self: ProposalQueue, pending: PendingOperation, now_s: float) -> None:
+    def certain(self: ProposalQueue, pending: Pending, now_s: float) -> None:
         pending.handed_on = pending.unknown = False
         genuine(self, pending, now_s)
 

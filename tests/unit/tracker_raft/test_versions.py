@@ -7,16 +7,14 @@ from pathlib import Path
 
 import pytest
 from machine_driver import Driver, publish
+from proposals_driver import Tracker
 
 from tracker_raft import versions
 from tracker_raft.config import MachineLimits
 from tracker_raft.errors import BadRequest, Unsupported
 from tracker_raft.machine import TrackerMachine
 from tracker_raft.protocol import commands
-from tracker_raft.protocol.entries import pack_operation
 from tracker_raft.raft.membership.identity import NodeHello
-from tracker_raft.raft.proposals.pending import Position, Reply
-from tracker_raft.raft.proposals.queue import ProposalQueue
 
 HELLO = NodeHello("n1", "boot", "127.0.0.1:1", "birth", ("n1", "n2"))
 
@@ -99,15 +97,17 @@ def test_what_the_version_does_not_allow_is_refused_when_it_would_be_handed_on(
 ) -> None:
     """Broken: a tracker of the release before is given an operation that stops it."""
     monkeypatch.setitem(commands.SINCE, "fly", 2)
-    intake = ProposalQueue(pending_max=10, operation_bytes_max=1000)
-    answers: dict[str, tuple[Reply, Position]] = {}
+    tracker = Tracker().follow("n2")
+    tracker.links.version = 1
     for word in ("publish", "fly"):
-        packed = pack_operation(1, 1, 1, {"op": word})
-        intake.add(packed, 1.0, lambda *answer, word=word: answers.update({word: answer}), op=word)
-    assert [one.op for one in intake.take(1000, 1)] == ["publish"]
-    reply, at = answers["fly"]
+        tracker.write(word, op=word)
+    tracker.step()
+    assert tracker.forwarded == [("n2", ["publish"])]
+    ((_, reply, at),) = tracker.answers
     assert (reply["error"], at) == ("unsupported", (0, 0))
     assert "the cluster is at version 1, 'fly' needs 2" in reply["message"]
     assert "0.2.0 or later. Nothing was done" in reply["message"]
-    intake.add(packed, 1.0, lambda *answer: None, op="fly")
-    assert [one.op for one in intake.take(1000, 2)] == ["fly"]
+    tracker.links.version = 2
+    tracker.write("fly", op="fly")
+    tracker.step()
+    assert tracker.forwarded[1:] == [("n2", ["fly"])]

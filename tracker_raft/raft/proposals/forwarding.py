@@ -1,7 +1,7 @@
-"""Handles the messages with which trackers forward writes, request a read index and confirm a term.
+"""A follower forwards its writes and reads to the leader, and the leader answers them.
 
-The bookkeeping is in :mod:`tracker_raft.raft.proposals.queue` and
-:mod:`tracker_raft.raft.proposals.read_index`.
+The bookkeeping is in :mod:`.queue` and :mod:`.read_index`. All messages of this package arrive
+here, also the probes with which a leader confirms its term.
 
 ::
 
@@ -10,11 +10,9 @@ The bookkeeping is in :mod:`tracker_raft.raft.proposals.queue` and
     forwarded  {"batch": n, "replies": [[reply, [index, position]]...]}   the same, to release 0.1.0
     read       {"number": n}                                       follower to leader
     read_at    {"number": n, "index": i or nil: I do not lead}
-    probe      {"term": t, "round": n}                             leader to all
-    probed     {"term": t, "round": n}                             my term is t, too
 
 A reply in ``answered`` is the packed value of its ``ok``, or the map of its error. The leader
-treats the operations of one message as one (:class:`~pending.PendingBatch`) where it can.
+treats the operations of one message as one (:class:`~pending.Pending`) where it can.
 
 The deadline of a forwarded operation travels as the time left, so no clocks are compared.
 
@@ -29,7 +27,7 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from typing import Any, Final
 
-from tracker_raft.config import WireLimits
+from tracker_raft.config import NodeConfig
 from tracker_raft.errors import BadRequest, P2PError, TooLarge, UnknownOperation
 from tracker_raft.machine import LOG_OPERATIONS, ROW_OPERATIONS
 from tracker_raft.protocol.commands import INTEGER_MAX, check_int
@@ -37,9 +35,9 @@ from tracker_raft.protocol.entries import operation_name, unpack_operations
 from tracker_raft.protocol.wire import Message
 from tracker_raft.raft.engine.engine import Engine, Role
 from tracker_raft.raft.interfaces import Links, MachineHost
-from tracker_raft.raft.proposals.pending import At, Position, Reply, opened
+from tracker_raft.raft.proposals.pending import HERE, At, Position, Reply, opened
 from tracker_raft.raft.proposals.queue import ProposalQueue
-from tracker_raft.raft.proposals.read_index import ReadBarrier, Waiter
+from tracker_raft.raft.proposals.read_index import Reads
 from tracker_raft.raft.wakeups import StepKind, StepScheduler
 from tracker_raft.support.boundary import Boundary
 from tracker_raft.versions import NEWEST, OLDEST, RAISE_VERSION
@@ -146,35 +144,34 @@ class Forwarding:
 
     def __init__(
         self,
+        config: NodeConfig,
         engine: Engine,
         queue: ProposalQueue,
-        barrier: ReadBarrier,
+        reads: Reads,
         links: Links,
         host: MachineHost,
         steps: StepScheduler,
         boundary: Boundary,
-        *,
-        limits: WireLimits,
-        leaderless_s: float,
-        silence_s: float,
     ) -> None:
-        """Set up forwarding. After ``leaderless_s`` without a leader, waiting requests go back to
-        their clients. ``silence_s`` is longer than a healthy majority ever leaves a leader without
-        an answer."""
         self._engine = engine
         self._queue = queue
-        self._barrier = barrier
+        self._reads = reads
         self._links = links
         self._host = host
         self._steps = steps
         self._boundary = boundary
-        self._limits = limits
+        self._limits = config.limits
+        self._together_bytes = config.timing.together_bytes
         self._now = steps.time
+        self._asked: str | None = None
+        """The leader that has this tracker's requests in flight, which may be :data:`HERE`."""
         self._ask_from_s = 0.0
-        self._leaderless_max_s = leaderless_s
+        self._leaderless_max_s = 2 * config.timing.election_timeout_s
+        """The time without a leader after which waiting requests go back to their clients."""
         self._leaderless_from_s: float | None = None
         self._led_term = -1
-        self._silence_max_s = silence_s
+        self._silence_max_s = 2 * config.timing.heartbeat_s
+        """A healthy majority never leaves a leader without an answer for this long."""
         self._leads = False
         """Whether this node was the leader in the last step."""
         self._links_lost = Counter[str]()
@@ -214,21 +211,19 @@ class Forwarding:
         return True
 
     def link_lost(self, node: str) -> None:
-        """Record that the link to ``node`` broke, so that no request that came over it is
-        answered."""
+        """Repeat the requests that were sent over the broken link to ``node``, and answer none that
+        came over it."""
         self._links_lost[node] += 1
+        self._take_back(node)
 
     # -- asking ----------------------------------------------------------------------------------
 
-    def ask_leader(self, leader: str | None, batch_bytes_max: int) -> None:
-        """Forward the waiting operations and reads to ``leader``, in messages of up to
-        ``batch_bytes_max``.
-
-        None means that no leader is reachable, so they keep waiting. What an earlier leader did not
-        answer is asked again.
-        """
-        self._queue.leader_is(leader)
-        self._barrier.leader_is(leader)
+    def ask_leader(self) -> None:
+        """Forward the waiting operations and reads to the leader. While none is reachable, they
+        keep waiting. What an earlier leader did not answer is asked again."""
+        leader = self.leader
+        if leader != self._asked:
+            self._turn_to(leader)
         now_s = self._now()
         if leader is None:
             self._without_leader(now_s)
@@ -243,22 +238,38 @@ class Forwarding:
             return
         # The leader knows the cluster version. Its software must not get what it does not know.
         version = max(OLDEST, self._links.newest_version(leader))
-        while batch := self._queue.take(batch_bytes_max, version):
+        while batch := self._queue.take(self._together_bytes, version):
             left_s = max(pending.deadline_s for pending in batch) - now_s
             message = {
                 "type": "forward",
-                "batch": self._queue.forwarded(batch, leader),
+                "batch": self._queue.handed_to(leader, batch),
                 "left_ms": max(1, round(left_s * 1000)),
                 "ops": [pending.packed for pending in batch],
             }
             self._links.send(leader, message)
-        if self._barrier.waiting:
-            number = self._barrier.ask_leader(leader)
-            self._links.send(leader, {"type": "read", "number": number})
+        if self._reads.waiting:
+            self._links.send(leader, {"type": "read", "number": self._reads.handed_to(leader)})
+
+    def lead(self) -> None:
+        """Note that this node leads. What was asked of an earlier leader is its own task now."""
+        self._leaderless_from_s, self._led_term = None, self._engine.raftCurrentTerm
+        self._leads = True
+        if self._asked != HERE:
+            self._turn_to(HERE)
+
+    def _turn_to(self, leader: str | None) -> None:
+        """Take back what the leader so far has not answered. None means that none is reachable."""
+        if self._asked is not None:
+            self._take_back(self._asked)
+        self._asked = leader
+
+    def _take_back(self, leader: str) -> None:
+        self._queue.take_back(leader)
+        self._reads.take_back(leader)
 
     def _without_leader(self, now_s: float) -> None:
-        """Return the waiting requests to their clients once there has been no leader for
-        ``leaderless_s``.
+        """Return the waiting requests to their clients once there has been no leader for two
+        election time-outs.
 
         An election takes less time, so this tracker is cut off or there is no majority, and clients
         should try others. A node that led the current term does not wait: it has been without its
@@ -272,28 +283,7 @@ class Forwarding:
 
     def _return_to_clients(self) -> None:
         self._queue.return_to_clients()
-        self._barrier.return_to_clients()
-
-    def ask_term(self, members: tuple[str, ...], round_after_s: float) -> None:
-        """Ask ``members`` to confirm that this node still leads, so that the waiting reads can be
-        answered.
-
-        Rounds that began more than ``round_after_s`` ago are repeated.
-        """
-        self._leaderless_from_s, self._led_term = None, self._engine.raftCurrentTerm
-        self._leads = True
-        self._queue.leader_is(None)  # what was asked of an earlier leader is this node's task now
-        self._barrier.leader_is(None)
-        now_s = self._now()
-        self._barrier.retry_rounds(now_s - round_after_s)
-        if not self._barrier.waiting:
-            return
-        number = self._barrier.begin_round(self._engine.raftCommitIndex, now_s)
-        if number is not None:
-            probe = {"type": "probe", "term": self._engine.raftCurrentTerm, "round": number}
-            for node in members:
-                self._links.send(node, probe)
-            self._engine.send_now()  # the followers that asked need these entries to answer
+        self._reads.return_to_clients()
 
     # -- answering -------------------------------------------------------------------------------
 
@@ -309,31 +299,30 @@ class Forwarding:
         # together.
         bytes_max = self._queue.operation_bytes_max if self._host.machine.version >= NEWEST else 0
         for start, end in pieces(operations, bytes_max):
-            self._take_in(operations, start, end, (now_s, now_s + left_s), batch)
+            self._take_in(operations, start, end, now_s, now_s + left_s, batch)
 
     def _take_in(
         self,
         operations: Sequence[Any],
         start: int,
         end: int,
-        times_s: tuple[float, float],
+        since_s: float,
+        deadline_s: float,
         batch: BatchReplies,
     ) -> None:
         """Queue the forwarded operations from ``start`` up to ``end`` as one batch, or one by one
-        if that is refused. ``times_s`` holds their arrival and their deadline."""
+        if that is refused. They arrived at ``since_s``."""
         some = operations[start:end]
         try:
             kinds = check_forwarded(*some)
             answer = partial(batch.answer, start)
-            since_s, deadline_s = times_s
-            batched = b"".join(some), len(some), deadline_s, answer
-            self._queue.add_batch(*batched, since_s=since_s, kinds=kinds)
+            self._queue.add_forwarded(b"".join(some), kinds, deadline_s, answer, since_s)
         except P2PError as error:
             if len(some) == 1:
                 batch.answer(start, [error.to_wire()], 0, [0])
                 return
             for place in range(start, end):
-                self._take_in(operations, place, place + 1, times_s, batch)
+                self._take_in(operations, place, place + 1, since_s, deadline_s, batch)
 
     def _answer_forward(self, node: str, links_lost: int, number: int, runs: list[Run]) -> None:
         if links_lost != self._links_lost[node]:
@@ -391,7 +380,7 @@ class Forwarding:
     def _on_read(self, node: str, message: Message) -> None:
         number, links_lost = _number(message, "number"), self._links_lost[node]
 
-        def granted(index: int | None, error: P2PError | None) -> None:
+        def granted(index: int | None) -> None:
             if links_lost != self._links_lost[node]:
                 return
             answer = {"type": "read_at", "number": number, "index": index}
@@ -400,21 +389,17 @@ class Forwarding:
 
         if self._engine.role is Role.LEADER:
             deadline_s = self._now() + self._limits.request_deadline_max_s
-            self._barrier.add(Waiter(deadline_s, granted, remote=True))
+            self._reads.add_forwarded(deadline_s, granted)
         else:
-            granted(None, None)
+            granted(None)
 
     def _on_read_at(self, node: str, message: Message) -> None:
         index = None if message["index"] is None else _number(message, "index")
-        if not self._barrier.index_received(_number(message, "number"), index, node):
+        if not self._reads.returned(_number(message, "number"), index, node):
             self._ask_from_s = self._now() + PACE_S
 
     def _on_probe(self, node: str, message: Message) -> None:
-        term, number = _number(message, "term"), _number(message, "round")
-        if term == self._engine.raftCurrentTerm:
-            self._links.send(node, {"type": "probed", "term": term, "round": number})
+        self._reads.probe_received(node, _number(message, "term"), _number(message, "round"))
 
     def _on_probed(self, node: str, message: Message) -> None:
-        term, number = _number(message, "term"), _number(message, "round")
-        if self._engine.leads and term == self._engine.raftCurrentTerm:
-            self._barrier.confirmed(number, node)
+        self._reads.confirmed(node, _number(message, "term"), _number(message, "round"))

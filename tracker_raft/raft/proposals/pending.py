@@ -1,17 +1,18 @@
-"""An operation that waits for its answer, or a batch of them from another tracker. Pure."""
+"""An operation that waits for its answer, and the forms of that answer. Pure."""
 
 from __future__ import annotations
 
-import math
 from collections.abc import Callable, Sequence
-from typing import Any
+from typing import Any, Final
 
-from tracker_raft.errors import OutcomeUnknown, P2PError
+from tracker_raft.errors import P2PError
 from tracker_raft.protocol import wire
 from tracker_raft.protocol.entries import request_of
 from tracker_raft.protocol.envelope import request_id
-from tracker_raft.raft.proposals.admission import AdmissionControl
-from tracker_raft.support.boundary import Boundary
+from tracker_raft.support.structs import dataclass
+
+HERE: Final = ""
+"""Stands for the leader's id where this node itself has taken on a write or a read as leader."""
 
 Reply = dict[str, Any] | bytes
 """The reply to an operation: ``{"ok": ...}`` or ``{"error": ...}``. A reply of the log may be the
@@ -29,6 +30,33 @@ BatchCallback = Callable[[Sequence[Reply], int, Sequence[At]], None]
 positions in it."""
 
 
+@dataclass(slots=True, eq=False)
+class Pending:
+    """An operation that is not answered yet, or several that another tracker has forwarded.
+
+    Forwarded operations are logged and answered together. So they cost as much as one operation:
+    the other tracker keeps track of each.
+    """
+
+    packed: bytes
+    op: str
+    work: int
+    """What it takes of an entry (:mod:`tracker_raft.protocol.costs`)."""
+    done: Callable[..., None]
+    """A :data:`BatchCallback` if it is ``remote``, and otherwise a :data:`ReplyCallback`."""
+    deadline_s: float
+    since_s: float
+    """When this tracker received it. Infinity means that it is never logged as slow."""
+    count: int = 1
+    """The number of operations in ``packed``."""
+    remote: bool = False
+    """Whether it came from another tracker, which retries by itself."""
+    handed_on: bool = False
+    unknown: bool = False
+    """Whether an attempt was proposed or forwarded and then lost, so that it may have run."""
+    answered: bool = False
+
+
 def opened(reply: Reply) -> dict[str, Any]:
     """Return a reply as a map, decoding it if it is packed."""
     return {"ok": wire.decode(reply)} if isinstance(reply, bytes) else reply
@@ -38,134 +66,6 @@ def error_reply(error: P2PError, packed: bytes) -> dict[str, Any]:
     """The reply that refuses an operation. ``request`` is its id, for the log of this tracker."""
     session, seq = request_of(packed)
     return {**error.to_wire(), "request": request_id(session, seq)} if seq else error.to_wire()
-
-
-def _ignore(reply: Reply, at: Position) -> None:
-    """Do nothing. This replaces the callback of an operation that was answered."""
-
-
-def _ignore_batch(replies: Sequence[Reply], index: int, positions: Sequence[At]) -> None:
-    """Do nothing. This replaces the callback of a batch that was answered."""
-
-
-class PendingOperation:
-    """One operation that is not answered yet."""
-
-    __slots__ = (
-        "_admission",
-        "_boundary",
-        "_done",
-        "answered",
-        "deadline_s",
-        "handed_on",
-        "op",
-        "packed",
-        "since_s",
-        "unknown",
-        "work",
-    )
-    count = 1
-    """The number of operations in ``packed``."""
-    remote = False
-    """Whether the operation came from another tracker, which retries by itself."""
-
-    def __init__(
-        self,
-        packed: bytes,
-        deadline_s: float,
-        done: Any,
-        admission: AdmissionControl,
-        op: str,
-        boundary: Boundary,
-        since_s: float = math.inf,
-    ) -> None:
-        """Hold an operation until ``done`` gets its answer. ``since_s`` is when this tracker
-        received it. Infinity means that it is never logged as slow."""
-        self.packed = packed
-        self.deadline_s = deadline_s
-        self.since_s = since_s
-        self.op = op
-        self.work = len(packed)
-        """What the operation takes of an entry (:mod:`tracker_raft.protocol.costs`)."""
-        self.handed_on = False
-        self.unknown = False
-        """Whether an attempt was proposed or forwarded and then lost, so that the operation may
-        have run."""
-        self.answered = False
-        self._done = done
-        self._admission = admission
-        self._boundary = boundary
-
-    def answer(self, reply: Reply, at: Position) -> None:
-        """Give the answer, unless there was one before."""
-        if self.answered:
-            return
-        self.answered = True
-        self._admission.answered(1, logged=at[0] > 0)
-        if self.unknown and error_of(reply) in ("session_expired", "unsupported"):
-            # An earlier attempt may have run, before the session expired or in another entry.
-            text = opened(reply)["message"]
-            reply = error_reply(OutcomeUnknown(f"an attempt was lost, then: {text}"), self.packed)
-        # This object stays queued until its deadline: it lets go of what it held.
-        done, self._done, self.packed = self._done, _ignore, b""
-        try:
-            done(reply, at)
-        except Exception as error:  # noqa: BLE001 the boundary: the replica's step goes on
-            self._boundary.met("answer", error)
-
-    def settle(
-        self, replies: Sequence[Reply], index: int, positions: Sequence[At], first: int
-    ) -> None:
-        """Answer this operation with ``replies[first]``, now that entry ``index`` was applied."""
-        at = positions[first]
-        self.answer(replies[first], at if isinstance(at, tuple) else (index, at))
-
-    def refuse(self, error: P2PError) -> None:
-        if not self.answered:
-            self.answer(error_reply(error, self.packed), NOWHERE)
-
-
-class PendingBatch(PendingOperation):
-    """Operations of another tracker that are logged and answered together. They cost as much as one
-    operation: the other tracker keeps track of each."""
-
-    __slots__ = ("count",)
-    remote = True
-
-    def __init__(
-        self,
-        packed: bytes,
-        count: int,
-        deadline_s: float,
-        done: BatchCallback,
-        admission: AdmissionControl,
-        op: str,
-        boundary: Boundary,
-        since_s: float = math.inf,
-    ) -> None:
-        super().__init__(packed, deadline_s, done, admission, op, boundary, since_s)
-        self.count: int = count
-
-    def refuse(self, error: P2PError) -> None:
-        self.answer(error.to_wire(), NOWHERE)
-
-    def answer(self, reply: Reply, at: Position) -> None:
-        """Give the same ``reply`` to all operations of the batch."""
-        self._give([reply] * self.count, at[0], [at[1]] * self.count)
-
-    def settle(
-        self, replies: Sequence[Reply], index: int, positions: Sequence[At], first: int
-    ) -> None:
-        end = first + self.count
-        self._give(replies[first:end], index, positions[first:end])
-
-    def _give(self, replies: Sequence[Reply], index: int, positions: Sequence[At]) -> None:
-        if self.answered:
-            return
-        self.answered = True
-        self._admission.answered(self.count, logged=index > 0)
-        done, self._done, self.packed = self._done, _ignore_batch, b""
-        self._boundary.guard("forwarded", done, replies, index, positions)
 
 
 def error_of(reply: Reply) -> str | None:

@@ -1,37 +1,62 @@
-"""The operations and reads of one replica, from their arrival to their answers.
+"""Hands on one replica's writes and reads in each step, and packs a leader's log entries.
 
-The facade of this package. A leader proposes what waits, a follower forwards it to the leader;
-:meth:`Proposals.hand_on` decides which, in each step.
+A leader proposes what waits, and a follower forwards it to the leader. :meth:`Proposals.hand_on`
+decides which.
 """
 
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
 
 from tracker_raft.config import NodeConfig
-from tracker_raft.errors import P2PError
+from tracker_raft.machine import Applied, Outcome, bound
+from tracker_raft.protocol import wire
+from tracker_raft.protocol.entries import pack_entry, pack_operation
 from tracker_raft.raft.election.transfer import LeadershipTransfer
-from tracker_raft.raft.engine.engine import Engine, Role
+from tracker_raft.raft.engine.engine import FAIL_REASON, Engine, Role
 from tracker_raft.raft.interfaces import Links, MachineHost
-from tracker_raft.raft.membership.members import Membership
 from tracker_raft.raft.proposals.forwarding import Forwarding
-from tracker_raft.raft.proposals.proposer import Proposer
-from tracker_raft.raft.proposals.queue import ProposalQueue
+from tracker_raft.raft.proposals.logical_clock import LogicalClock
+from tracker_raft.raft.proposals.pending import HERE, At, Reply
+from tracker_raft.raft.proposals.queue import Batch, ProposalQueue
 from tracker_raft.raft.proposals.read_index import Reads
-from tracker_raft.raft.wakeups import WAITING_S, StepKind, StepScheduler
+from tracker_raft.raft.proposals.write_log import SLOW_S
+from tracker_raft.raft.wakeups import WAITING_S, StepScheduler
 from tracker_raft.support.boundary import Boundary
 from tracker_raft.support.histogram import Histogram
+from tracker_raft.versions import META_SINCE, NEWEST, OLDEST, RAISE_VERSION
 
 log = logging.getLogger(__name__)
+
+GATHER_S = 0.006
+"""How long the leader collects operations for one entry. While an entry is under way, new
+operations gather for the next one until this long after the last entry. An entry costs every
+tracker as much as a dozen operations. Where an entry takes longer than this, on links across a
+country, gathering adds only a fraction."""
+GATHER_MAX = 512
+"""The number of waiting operations at which the leader proposes them without collecting more."""
+ENTRIES_AT_ONCE = 4
+"""The most entries that one step proposes."""
+EXPIRY_PERIOD_MS = 200
+"""Minimum pause between entries that only advance the time, so that something expires."""
+EXPIRY_LOOK_MS = 20
+"""Minimum pause between two checks whether something is due to expire."""
+
+
+def _packed(outcome: Outcome) -> Reply:
+    """The reply to an operation in its form on the wire."""
+    if isinstance(outcome, tuple):
+        return wire.pack(bound(outcome))
+    return wire.pack(outcome["ok"]) if "ok" in outcome else outcome
 
 
 class Proposals:
     """Carries one replica's writes and reads from their arrival to their answers.
 
     Writes enter through ``queue``, reads through ``reads``, and the messages of other trackers
-    through ``forwarding``.
+    through ``forwarding``. ``wall_ms`` gives the Unix time that dates new versions, or 0.
     """
 
     def __init__(
@@ -45,119 +70,194 @@ class Proposals:
         boundary: Boundary,
         wall_ms: Callable[[], int] = int,
     ) -> None:
-        timing = config.timing
-        self.queue = ProposalQueue(
-            pending_max=config.limits.intake_max,
-            operation_bytes_max=timing.entry_bytes_max // 2,
-            boundary=boundary,
-            work_of=lambda op, size: host.machine.work_of(op, size),
-        )
-        self.reads = Reads(config, engine, partial(steps.request, StepKind.LOG), boundary)
+        self.queue = ProposalQueue(config, host, boundary)
+        self.reads = Reads(config, engine, links, steps, boundary)
         self.forwarding = Forwarding(
-            *(engine, self.queue, self.reads.barrier, links, host, steps, boundary),
-            limits=config.limits,
-            leaderless_s=2 * timing.election_timeout_s,
-            silence_s=2 * timing.heartbeat_s,
+            config, engine, self.queue, self.reads, links, host, steps, boundary
         )
-        self.answer_reads = self.reads.wake  # bound here: one call less in each step
-        self._proposer = Proposer(
-            engine, self.queue, host, links, timing.together_bytes, steps.time, wall_ms
-        )
-        self._barrier = self.reads.barrier
+        self.commits = Histogram()
+        """Durations from proposing an entry to applying it."""
         self._engine = engine
+        self._links = links
+        self._host = host
         self._transfer = transfer
         self._steps = steps
-        self._together_bytes = timing.together_bytes
-        self._round_after_s = 4 * timing.heartbeat_s
+        self._wall_ms = wall_ms
+        self._together_bytes = config.timing.together_bytes
+        self._clock = LogicalClock()
+        self._step_s = 0.0
+        """When the present step began."""
         self._leading = False
         """Whether this node leads and has applied the no-op of its term, from which logical time
         continues."""
+        self._term = 0
+        """The last term in which that was so."""
+        self._entries_under_way = 0
+        """The number of batches of that term that are neither applied nor discarded yet."""
+        self._gathered_s = 0.0
+        """The time until which operations are collected for the next entry. :meth:`_gathers` may
+        end that earlier."""
+        self._raising = False
+        """Whether an entry that raises the cluster version is under way."""
+        self._expiry_from_ms = 0
+        """The logical time at which to check again whether anything in the state machine
+        expires."""
 
-    # -- in each step ------------------------------------------------------------------------------
+    # -- in each step, in this order ---------------------------------------------------------------
 
     def expire(self, now_s: float) -> None:
         """Fail the operations and reads whose deadline has passed. Each step begins with this."""
-        self._proposer.step_s = now_s
+        self._step_s = now_s
         self.queue.expire(now_s)
-        self._barrier.expire(now_s)
-
-    @property
-    def commits(self) -> Histogram:
-        """Durations from proposing an entry to applying it."""
-        return self._proposer.commits
+        self.reads.expire(now_s)
 
     @property
     def waiting(self) -> bool:
         """Whether an operation or a read waits to be proposed, confirmed or forwarded."""
-        return bool(self.queue.waiting or self._barrier.waiting)
+        return bool(self.queue.waiting or self.reads.waiting)
 
     def hand_on(self, now_s: float) -> None:
         """Propose the waiting operations if this node leads, or else forward them to the leader.
         Without a leader they keep waiting."""
         if self._engine.leads and self._leading:
-            if not self._transfer.paused:
-                self._proposer.leave_first_version(now_s)
-            if self._proposer.leaves_first_version:
+            paused = self._transfer.paused
+            if self._host.machine.version == OLDEST and not (paused or self._raising):
+                self._raise_version(OLDEST, self._clock.stamp_ms(now_s))
+            if self._leaves_first_version():
                 return
-            if not (self._transfer.paused or self._proposer.gathers(now_s)):
-                self._proposer.propose(now_s)
-            self.forwarding.ask_term(tuple(self._engine.voters), self._round_after_s)
+            if not (paused or self._gathers(now_s)):
+                self._propose(now_s)
+            self.forwarding.lead()
+            self.reads.confirm_term()
         elif self._engine.role is not Role.LEADER:
             self.queue.refuse_remote()
-            self.forwarding.ask_leader(self.forwarding.leader, self._together_bytes)
+            self.forwarding.ask_leader()
+
+    def note_leadership(self, now_s: float, *, full: bool) -> None:
+        """Begin to propose once this leader has applied the no-op of its term. In a ``full`` step,
+        also advance logical time, which counts at most a second between two readings."""
+        engine = self._engine
+        if engine.leads and not self._leading:
+            self._leading, self._term = True, engine.raftCurrentTerm
+            self._clock.lead(self._host.machine.time_ms, now_s)
+            self._raising = False
+            self._entries_under_way = 0
+            log.info("leads term %d from entry %d on", self._term, engine.raftLastApplied)
+            self._steps.kick()
+        elif self._leading and full:
+            self._clock.stamp_ms(now_s)
 
     def may_propose(self, now_s: float) -> bool:
         """Whether operations that gathered for the next entry may enter the log: the entry before
         was just committed."""
         if not (self._leading and self.queue.waiting) or self._transfer.paused:
             return False
-        proposer = self._proposer
-        return self._engine.leads and not (proposer.gathers(now_s) or proposer.leaves_first_version)
-
-    def note_leadership(self, now_s: float, *, full: bool) -> None:
-        """Begin to propose once this leader has applied the no-op of its term. In a ``full`` step,
-        also advance logical time, which may have passed without an entry."""
-        engine = self._engine
-        if engine.leads and not self._leading:
-            self._leading = True
-            self._proposer.begin(now_s)
-            at = engine.raftCurrentTerm, engine.raftLastApplied
-            log.info("leads term %d from entry %d on", *at)
-            self._steps.kick()
-        elif self._leading and full:
-            self._proposer.pass_time(now_s)
+        return self._engine.leads and not (self._gathers(now_s) or self._leaves_first_version())
 
     def due_s(self, due_s: float, now_s: float) -> float:
         """Return when the waiting operations and reads next need a step of the replica, ``due_s``
         at the latest."""
         if (deadline_s := self.queue.next_deadline_s()) is not None:
             due_s = min(due_s, deadline_s)
-        if self.queue.waiting or len(self.reads):
+        if self.queue.waiting or self.reads.waiting or self.reads.behind:
             due_s = min(due_s, now_s + WAITING_S)
-            if self._leading and self._proposer.gathers(now_s):
-                due_s = min(due_s, self._proposer.gathered_s)
+            if self._leading and self._gathers(now_s):
+                due_s = min(due_s, self._gathered_s)
         return due_s
 
-    # -- what changes ------------------------------------------------------------------------------
+    # -- on the leader -----------------------------------------------------------------------------
 
-    def members_changed(self, membership: Membership) -> None:
-        """Use the voters of the new ``membership`` to confirm reads."""
-        self._barrier.set_voters(membership.other_voters)
+    def _gathers(self, now_s: float) -> bool:
+        """Return whether the waiting operations should wait for more, so that they share one
+        entry.
+
+        They do while committed entries wait to be applied. A longer log would only delay the reads,
+        and be applied for clients that have given up.
+        """
+        if not self._entries_under_way:
+            return False
+        if self._engine.applies_more:
+            return True
+        if now_s >= self._gathered_s:
+            return False
+        return len(self.queue.waiting) < GATHER_MAX
+
+    def _leaves_first_version(self) -> bool:
+        """Return whether the entry is under way that raises a new cluster's version. Requests wait
+        for it, or those that came before the founding would be refused as too new."""
+        return self._raising and self._host.machine.version == OLDEST
+
+    def _propose(self, now_s: float) -> None:
+        """Append what waits, up to :data:`ENTRIES_AT_ONCE`. An entry has the work of at most
+        ``together_bytes`` of publishes, or one operation."""
+        stamp_ms = self._clock.stamp_ms(now_s)
+        self._gathered_s = now_s + GATHER_S
+        version = self._host.machine.version
+        wall_ms = self._wall_ms() if version >= META_SINCE else 0
+        for _ in range(ENTRIES_AT_ONCE):
+            if not (batch := self.queue.take(self._together_bytes, version)):
+                break
+            number = self.queue.handed_to(HERE, batch)
+            self._entries_under_way += 1
+            count = sum(pending.count for pending in batch)
+            entry = pack_entry(stamp_ms, [pending.packed for pending in batch], count, wall_ms)
+            self._engine.propose(entry, partial(self._settled, number, batch, self._term, now_s))
+        if version < NEWEST and not self._raising:
+            self._raise_version(version, stamp_ms)
+        if stamp_ms >= self._expiry_from_ms:
+            due = self._host.machine.is_due(stamp_ms)
+            self._expiry_from_ms = stamp_ms + (EXPIRY_PERIOD_MS if due else EXPIRY_LOOK_MS)
+            if due:
+                self._engine.propose(pack_entry(stamp_ms, []), lambda result, reason: None)
+
+    def _raise_version(self, version: int, stamp_ms: int) -> None:
+        """Raise the cluster version as far as the software of all members allows; not while one is
+        away."""
+        links = self._links
+        goal = min([NEWEST, *(links.newest_version(node) for node in self._engine.members)])
+        if goal > version:
+            self._raising = True
+            log.info("raises the cluster from version %d to %d", version, goal)
+            operation = pack_operation(0, 0, 0, {"op": RAISE_VERSION, "version": goal})
+            self._engine.propose(pack_entry(stamp_ms, [operation]), self._raised)
+
+    def _raised(self, result: tuple[int, Applied] | None, reason: int) -> None:
+        self._raising = False
+
+    def _settled(
+        self,
+        number: int,
+        batch: Batch,
+        term: int,
+        proposed_s: float,
+        result: tuple[int, Applied] | None,
+        reason: int,
+    ) -> None:
+        """Pass the outcome of the proposed batch ``number`` to the queue, once the engine has
+        applied or discarded its entry."""
+        if term == self._term:
+            self._entries_under_way -= 1
+            now_s = self._steps.time()
+            self.commits.observe(now_s - proposed_s)
+            if now_s - batch[0].since_s >= SLOW_S and reason == FAIL_REASON.SUCCESS:
+                # It was committed when the step began that applies it.
+                committed_s = max(self._step_s, proposed_s)
+                stages = ("queue", proposed_s), ("commit", committed_s), ("apply", now_s)
+                self.queue.write_log.slow(batch, now_s, "as the leader", stages)
+        if reason == FAIL_REASON.SUCCESS and result is not None:
+            index, applied = result
+            replies = [_packed(outcome) for outcome in applied.outcomes]
+            positions: Sequence[At] | None = applied.positions
+            if applied.again:
+                places = range(len(replies)) if positions is None else applied.positions or ()
+                positions = [applied.again.get(place, place) for place in places]
+            self.queue.committed(number, index, replies, positions)
+        else:
+            self.queue.discarded(number)
 
     def lost_leadership(self) -> None:
         """Return what was proposed and is not committed to whoever asked for it."""
         self._leading = False
-        self.queue.lost_leadership()
-        self._barrier.lost_leadership()
-
-    def link_lost(self, node: str) -> None:
-        """Repeat the requests that were sent over the broken link to ``node``, and answer none that
-        came over it."""
-        self.forwarding.link_lost(node)
-        self.queue.link_lost(node)
-        self._barrier.link_lost(node)
-
-    def refuse_all(self, error: P2PError) -> None:
-        """Fail all waiting operations and reads with ``error``, because this tracker stops."""
-        self.queue.refuse_all(error)
-        self.reads.refuse_all(error)
+        self.queue.take_back(HERE)
+        self.queue.refuse_remote()
+        self.reads.lost_leadership()

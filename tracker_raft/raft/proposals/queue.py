@@ -1,14 +1,14 @@
 """Operations on their way into the log: those that wait, were proposed or were forwarded.
 
-Bookkeeping only: no socket, no clock, no PySyncObj. The replica asks what to propose or forward
-next and reports the outcome. Every operation is answered exactly once.
+Bookkeeping only: no socket, no clock, no PySyncObj. Its users take what waits, propose or
+forward it, and report the outcome. Every operation is answered exactly once.
 
 Theory. An operation waits here until this node can hand it on. If it is then lost with a leader, it
 *may* have run: it returns to the front of the queue, marked ``unknown``. Trying again is safe,
 because the state machine answers a repeated (session, seq) from its reply table (Raft thesis, 6.3),
 and operations without a session are harmless to repeat. An operation of another tracker is not
 tried again here: that tracker is notified and does it. So its operations are kept together as one
-:class:`PendingBatch`.
+:class:`Pending`.
 
 :mod:`tracker_raft.raft.proposals.admission` limits how many operations may be under way. Clients
 are refused beyond that limit, another tracker only beyond ``pending_max``: it has admitted its
@@ -23,59 +23,62 @@ from __future__ import annotations
 import heapq
 import math
 from collections import deque
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Sequence
 
 from tracker_raft import versions
+from tracker_raft.config import NodeConfig
 from tracker_raft.errors import Busy, NoLeader, OutcomeUnknown, P2PError, TooLarge
 from tracker_raft.protocol.commands import RENEW_MANY, STEERING, Publish, too_early
+from tracker_raft.raft.interfaces import MachineHost
 from tracker_raft.raft.proposals.admission import AdmissionControl
 from tracker_raft.raft.proposals.pending import (
+    HERE,
+    NOWHERE,
     At,
     BatchCallback,
-    PendingBatch,
-    PendingOperation,
+    Pending,
     Position,
     Reply,
     ReplyCallback,
     error_of,
+    error_reply,
+    opened,
 )
 from tracker_raft.raft.proposals.write_log import SLOW_S, WriteLog
 from tracker_raft.support.boundary import Boundary
 
-Batch = list[PendingOperation]
+Batch = list[Pending]
 _PUBLISH = Publish.op
 
 
-class ProposalQueue:
-    """All operations of one tracker that are not answered yet. ``work_of`` estimates what an
-    operation of a given name and size takes of an entry."""
+def _ignore(*answer: object) -> None:
+    """Do nothing. This replaces the callback of an operation that was answered."""
 
-    def __init__(
-        self,
-        *,
-        pending_max: int,
-        operation_bytes_max: int,
-        boundary: Boundary | None = None,
-        work_of: Callable[[str, int], int] = lambda op, size: size,
-    ) -> None:
-        self._work_of = work_of
-        self._boundary = boundary or Boundary()
-        self.write_log = WriteLog(self._boundary)
-        self.pending_max = pending_max
-        self.admission = AdmissionControl(pending_max)
-        self.operation_bytes_max = operation_bytes_max
-        self.waiting: deque[PendingOperation] = deque()
+
+class ProposalQueue:
+    """All operations of one tracker that are not answered yet."""
+
+    def __init__(self, config: NodeConfig, host: MachineHost, boundary: Boundary) -> None:
+        self._host = host
+        self._boundary = boundary
+        self.write_log = WriteLog(boundary)
+        self.pending_max = config.limits.intake_max
+        self.admission = AdmissionControl(self.pending_max)
+        self.operation_bytes_max = config.timing.entry_bytes_max // 2
+        self.waiting: deque[Pending] = deque()
         """The operations that wait to be proposed or forwarded, including answered ones that are
         not removed yet. Callers must not change it."""
-        self._due: deque[PendingOperation] = deque()
+        self._in_flight: dict[int, tuple[str, Batch]] = {}
+        """The batches that were proposed or forwarded, by number, each with its leader."""
+        self._numbers = 0
+        self._due: deque[Pending] = deque()
         """All operations in the order of their deadlines, which is nearly always that of arrival.
         """
-        self._due_early: list[tuple[float, int, PendingOperation]] = []
+        self._due_early: list[tuple[float, int, Pending]] = []
         """A heap of the operations that arrived after one with a later deadline."""
         self._count = 0
-        self._proposed: dict[int, Batch] = {}
-        self._forwarded: dict[int, tuple[str, Batch]] = {}
-        self._numbers = 0
+
+    # -- arriving --------------------------------------------------------------------------------
 
     def add(
         self,
@@ -90,53 +93,55 @@ class ProposalQueue:
         """Queue one operation, or raise :class:`Busy` or :class:`TooLarge`.
 
         ``own`` marks this tracker's own operation. Those are few and important, so no load keeps
-        them out. ``since_s`` is the time of arrival, as in :class:`PendingOperation`.
+        them out. ``since_s`` is the time of arrival, as in :class:`Pending`.
         """
-        if len(packed) > self.operation_bytes_max:
-            raise TooLarge(
-                f"operation of {len(packed)} bytes, limit {self.operation_bytes_max}; not run"
-            )
+        size = len(packed)
+        if size > self.operation_bytes_max:
+            raise TooLarge(f"operation of {size} bytes, limit {self.operation_bytes_max}; not run")
         refusal = self.refusal(unless_full=own or (op in STEERING and self._has_reserve()))
         if refusal is not None:
             raise refusal
-        control, boundary = self.admission, self._boundary
-        pending = PendingOperation(packed, deadline_s, done, control, op, boundary, since_s)
-        if op != _PUBLISH:
-            pending.work = self._work_of(op, len(packed))
-        self._take_in(pending)
+        work = size if op == _PUBLISH else self._host.machine.work_of(op, size)
+        self._take_in(Pending(packed, op, work, done, deadline_s, since_s))
 
-    def add_batch(
+    def add_forwarded(
         self,
         packed: bytes,
-        count: int,
+        kinds: Sequence[str],
         deadline_s: float,
         done: BatchCallback,
-        *,
-        since_s: float = math.inf,
-        kinds: Sequence[str] = (),
+        since_s: float,
     ) -> None:
-        """Take in ``count`` operations of another tracker, all or none. ``kinds`` has the name of
-        each. A lease renewal among them gives its priority to the whole batch."""
-        if len(packed) > self.operation_bytes_max:
+        """Take in operations of another tracker, all or none. ``kinds`` has the name of each. A
+        lease renewal among them gives its priority to all."""
+        count, size = len(kinds), len(packed)
+        if size > self.operation_bytes_max:
             raise TooLarge(
-                f"{count} operations of {len(packed)} bytes, limit {self.operation_bytes_max}; "
-                f"not run"
+                f"{count} operations of {size} bytes, limit {self.operation_bytes_max}; not run"
             )
         refusal = self.refusal(count, unless_full=True)
         if refusal is not None:
             raise refusal
-        control, boundary = self.admission, self._boundary
-        op = RENEW_MANY if RENEW_MANY in kinds else kinds[-1] if kinds else ""
-        pending = PendingBatch(packed, count, deadline_s, done, control, op, boundary, since_s)
-        if kinds.count(_PUBLISH) < len(kinds):
-            size = len(packed) // count
-            pending.work = sum(self._work_of(kind, size) for kind in kinds)
-        self._take_in(pending)
+        op = RENEW_MANY if RENEW_MANY in kinds else kinds[-1]
+        work = size
+        if kinds.count(_PUBLISH) < count:
+            work_of, size_of_one = self._host.machine.work_of, size // count
+            work = sum(work_of(kind, size_of_one) for kind in kinds)
+        self._take_in(Pending(packed, op, work, done, deadline_s, since_s, count, remote=True))
+
+    def refusal(self, count: int = 1, *, unless_full: bool = False) -> Busy | None:
+        """Return a :class:`Busy` error if the queue has no room for ``count`` operations now, else
+        None. An error is counted as one refusal."""
+        admission = self.admission
+        most = self.pending_max if unless_full else admission.limit
+        return admission.refusal(most) if admission.under_way + count > most else None
 
     def _has_reserve(self) -> bool:
+        """Return whether there is room for a write that steers. Those may exceed the limit by a
+        quarter."""
         return 4 * self.admission.under_way < 5 * self.admission.limit
 
-    def _take_in(self, pending: PendingOperation) -> None:
+    def _take_in(self, pending: Pending) -> None:
         self.admission.taken(pending.count)
         if pending.op == RENEW_MANY:  # no load may end a lease
             self.waiting.appendleft(pending)
@@ -148,12 +153,7 @@ class ProposalQueue:
             self._count += 1
             heapq.heappush(self._due_early, (pending.deadline_s, self._count, pending))
 
-    def refusal(self, count: int = 1, *, unless_full: bool = False) -> Busy | None:
-        """Return a :class:`Busy` error if the queue has no room for ``count`` operations now, else
-        None. An error is counted as one refusal."""
-        admission = self.admission
-        most = self.pending_max if unless_full else admission.limit
-        return admission.refusal(most) if admission.under_way + count > most else None
+    # -- in flight -------------------------------------------------------------------------------
 
     def take(self, work_max: int, version: int = versions.NEWEST) -> Batch:
         """Remove and return the oldest waiting operations whose work fits into ``work_max``. So do
@@ -163,7 +163,7 @@ class ProposalQueue:
         while waiting:
             pending = waiting[0]
             if version < versions.NEWEST and (early := too_early(pending.op, version)):
-                pending.refuse(early)
+                self._refuse(pending, early)
             if not pending.answered:
                 work += pending.work
                 if work > work_max and batch:
@@ -173,111 +173,86 @@ class ProposalQueue:
             waiting.popleft()
         return batch
 
-    # -- proposed by this node -------------------------------------------------------------------
-
-    def proposed(self, batch: Batch) -> int:
-        """Remember a batch that entered this node's log. Return the number under which to report
-        its outcome."""
+    def handed_to(self, leader: str, batch: Batch) -> int:
+        """Remember a batch that was sent to ``leader``, or with :data:`HERE` one that entered this
+        node's log. Return the number under which to report its outcome."""
         self._numbers += 1
-        self._proposed[self._numbers] = batch
+        self._in_flight[self._numbers] = leader, batch
         return self._numbers
 
     def committed(
-        self,
-        number: int,
-        index: int,
-        replies: Sequence[Reply],
-        positions: Sequence[At] | None = None,
+        self, number: int, index: int, replies: Sequence[Reply], positions: Sequence[At] | None
     ) -> None:
         """Answer the proposed batch ``number``, which was applied as entry ``index``. ``positions``
         says where the operations stand in that entry. None means 0, 1, 2 and so on."""
-        places = list(range(len(replies))) if positions is None else positions
+        if positions is None:
+            positions = list(range(len(replies)))
+        _, batch = self._in_flight.pop(number, (HERE, []))
         first = 0
-        for pending in self._proposed.pop(number, []):
-            pending.settle(replies, index, places, first)
-            first += pending.count
+        for pending in batch:
+            end = first + pending.count
+            if pending.remote:
+                self._answer_remote(pending, replies[first:end], index, positions[first:end])
+            else:
+                at = positions[first]
+                self._answer(pending, replies[first], at if isinstance(at, tuple) else (index, at))
+            first = end
 
     def discarded(self, number: int) -> None:
         """Requeue the proposed batch ``number``. Another entry took its index, so it certainly did
         not run."""
-        self._put_back(self._proposed.pop(number, []), unknown=False)
-
-    def lost_leadership(self) -> None:
-        """Requeue all uncommitted proposals with an unknown outcome, because the next leader's log
-        may or may not have them."""
-        for number in list(self._proposed):
-            self._put_back(self._proposed.pop(number), unknown=True)
-        self.refuse_remote()
-
-    def refuse_remote(self) -> None:
-        """Refuse the operations that other trackers forwarded, because this node does not lead."""
-        for pending in [p for p in self.waiting if p.remote]:
-            pending.refuse(NoLeader("this tracker does not lead; not run"))
-
-    def return_to_clients(self) -> None:
-        """Fail all waiting operations, because no leader has been reachable for some time. Their
-        clients know other trackers that may reach one."""
-        for pending in list(self.waiting):
-            if pending.handed_on or pending.unknown:
-                pending.refuse(
-                    OutcomeUnknown("the leader was lost and none is reachable from here")
-                )
-            else:
-                pending.refuse(NoLeader("no leader is reachable from here; not run"))
-
-    # -- forwarded to the leader -----------------------------------------------------------------
-
-    def forwarded(self, batch: Batch, leader: str) -> int:
-        """Remember a batch that was sent to ``leader``. Return the number that the leader's answer
-        will carry."""
-        self._numbers += 1
-        self._forwarded[self._numbers] = leader, batch
-        return self._numbers
+        _, batch = self._in_flight.pop(number, (HERE, []))
+        self._put_back(batch, unknown=False)
 
     def returned(
-        self,
-        number: int,
-        replies: Sequence[tuple[Reply, Position]],
-        node: str,
-        now_s: float = 0.0,
+        self, number: int, replies: Sequence[tuple[Reply, Position]], node: str, now_s: float
     ) -> bool:
         """Deliver the replies of ``node`` to the forwarded batch ``number``.
 
         Return False if the node refused some operations for now, so that it is not asked again at
         once. Replies from a node that was not asked are ignored.
         """
-        if self._forwarded.get(number, ("", []))[0] != node:
+        leader, batch = self._in_flight.get(number, (None, []))
+        if leader != node:
             return True
-        _, batch = self._forwarded.pop(number)
+        del self._in_flight[number]
         if now_s - batch[0].since_s >= SLOW_S and all(at[0] for _, at in replies):
             self.write_log.slow(batch, now_s, f"answered by leader {node}")
         self._put_back(batch[len(replies) :], unknown=True)
-        again: list[tuple[PendingOperation, bool]] = []
+        again: list[tuple[Pending, bool]] = []
         for pending, (reply, at) in zip(batch, replies, strict=False):
             code = None if at[0] > 0 else error_of(reply)
             if code in ("no_leader", "outcome_unknown", "busy"):
                 again.append((pending, code == "outcome_unknown"))
             else:
-                pending.answer(reply, at)
+                self._answer(pending, reply, at)
         for pending, unknown in reversed(again):
             self._put_back([pending], unknown=unknown)
         return not again
 
-    def leader_is(self, leader: str | None) -> None:
-        """Requeue what was forwarded to any node but ``leader``, because that answer is lost or too
-        late. None means that no leader is reachable."""
-        if self._forwarded:
-            for asked in {asked for asked, _ in self._forwarded.values()} - {leader}:
-                self.link_lost(asked)
-
-    def link_lost(self, node: str) -> None:
-        """Requeue the operations that were forwarded to ``node``, whose link broke."""
-        for number, (asked, batch) in list(self._forwarded.items()):
-            if asked == node:
-                del self._forwarded[number]
+    def take_back(self, leader: str) -> None:
+        """Requeue the batches that ``leader`` has not answered, because its answer is lost or too
+        late. Their outcome is unknown: the next leader's log may or may not have them."""
+        for number, (asked, batch) in list(self._in_flight.items()):
+            if asked == leader:
+                del self._in_flight[number]
                 self._put_back(batch, unknown=True)
 
-    # -- answers without the log -----------------------------------------------------------------
+    def _put_back(self, batch: Batch, *, unknown: bool) -> None:
+        for pending in reversed(batch):
+            if pending.answered:
+                continue
+            pending.handed_on = False
+            pending.unknown = pending.unknown or unknown
+            if not pending.remote:
+                self.waiting.appendleft(pending)
+            elif unknown:
+                why = "the leader changed before the entry was committed"
+                self._refuse(pending, OutcomeUnknown(why))
+            else:
+                self._refuse(pending, NoLeader("this tracker does not lead any more; not run"))
+
+    # -- failing ---------------------------------------------------------------------------------
 
     def expire(self, now_s: float) -> None:
         """Fail every operation whose deadline has passed, with an error that says whether it may
@@ -291,15 +266,15 @@ class ProposalQueue:
         while self.waiting and self.waiting[0].answered:
             self.waiting.popleft()  # or they would pile up during a long time without a leader
 
-    def _expire(self, pending: PendingOperation, now_s: float) -> None:
+    def _expire(self, pending: Pending, now_s: float) -> None:
         if pending.answered:
             return
         if pending.remote:  # the tracker that asked logs its own part
             self.write_log.unanswered(pending, now_s)
         if pending.handed_on or pending.unknown:
-            pending.refuse(OutcomeUnknown("no answer from the log within the deadline"))
+            self._refuse(pending, OutcomeUnknown("no answer from the log within the deadline"))
         else:
-            pending.refuse(NoLeader("no leader within the deadline; not run"))
+            self._refuse(pending, NoLeader("no leader within the deadline; not run"))
 
     def next_deadline_s(self) -> float | None:
         if not self._due_early:
@@ -307,34 +282,63 @@ class ProposalQueue:
         early_s = self._due_early[0][0]
         return min(early_s, self._due[0].deadline_s) if self._due else early_s
 
+    def refuse_remote(self) -> None:
+        """Refuse the operations that other trackers forwarded, because this node does not lead."""
+        for pending in [p for p in self.waiting if p.remote]:
+            self._refuse(pending, NoLeader("this tracker does not lead; not run"))
+
+    def return_to_clients(self) -> None:
+        """Fail all waiting operations, because no leader has been reachable for some time. Their
+        clients know other trackers that may reach one."""
+        for pending in list(self.waiting):
+            if pending.handed_on or pending.unknown:
+                why = "the leader was lost and none is reachable from here"
+                self._refuse(pending, OutcomeUnknown(why))
+            else:
+                self._refuse(pending, NoLeader("no leader is reachable from here; not run"))
+
     def refuse_all(self, error: P2PError) -> None:
         """Fail all operations with ``error``, because this tracker stops. Those that were proposed
         or forwarded get an unknown outcome instead."""
-        for pending in self._all():
+        in_flight = [pending for _, batch in self._in_flight.values() for pending in batch]
+        for pending in (*self.waiting, *in_flight):
             if pending.handed_on or pending.unknown:
-                pending.refuse(OutcomeUnknown("the tracker stopped before the log answered"))
+                self._refuse(pending, OutcomeUnknown("the tracker stopped before the log answered"))
             else:
-                pending.refuse(error)
+                self._refuse(pending, error)
         self.waiting.clear()
-        self._proposed.clear()
-        self._forwarded.clear()
+        self._in_flight.clear()
 
-    def _all(self) -> Iterator[PendingOperation]:
-        forwarded = (batch for _, batch in self._forwarded.values())
-        for batch in (self.waiting, *self._proposed.values(), *forwarded):
-            yield from list(batch)
+    # -- answering, once -------------------------------------------------------------------------
 
-    def _put_back(self, batch: Batch, *, unknown: bool) -> None:
-        for pending in reversed(batch):
-            if pending.answered:
-                continue
-            pending.handed_on = False
-            pending.unknown = pending.unknown or unknown
-            if pending.remote:
-                pending.refuse(
-                    OutcomeUnknown("the leader changed before the entry was committed")
-                    if unknown
-                    else NoLeader("this tracker does not lead any more; not run")
-                )
-            else:
-                self.waiting.appendleft(pending)
+    def _answer(self, pending: Pending, reply: Reply, at: Position) -> None:
+        if pending.answered:
+            return
+        pending.answered = True
+        self.admission.answered(1, logged=at[0] > 0)
+        if pending.unknown and error_of(reply) in ("session_expired", "unsupported"):
+            # An earlier attempt may have run, before the session expired or in another entry.
+            doubt = OutcomeUnknown(f"an attempt was lost, then: {opened(reply)['message']}")
+            reply = error_reply(doubt, pending.packed)
+        # The record stays queued until its deadline, so it lets go of what it held.
+        done, pending.done, pending.packed = pending.done, _ignore, b""
+        try:
+            done(reply, at)
+        except Exception as error:  # noqa: BLE001 the boundary: the replica's step goes on
+            self._boundary.met("answer", error)
+
+    def _answer_remote(
+        self, pending: Pending, replies: Sequence[Reply], index: int, positions: Sequence[At]
+    ) -> None:
+        if pending.answered:
+            return
+        pending.answered = True
+        self.admission.answered(pending.count, logged=index > 0)
+        done, pending.done, pending.packed = pending.done, _ignore, b""
+        self._boundary.guard("forwarded", done, replies, index, positions)
+
+    def _refuse(self, pending: Pending, error: P2PError) -> None:
+        if pending.remote:
+            self._answer_remote(pending, [error.to_wire()] * pending.count, 0, [0] * pending.count)
+        elif not pending.answered:
+            self._answer(pending, error_reply(error, pending.packed), NOWHERE)

@@ -1,26 +1,32 @@
 """Linearizable reads: at which log index may a read be answered?
 
-Bookkeeping only: no socket, no clock of its own, no PySyncObj.
-
 Theory (Raft thesis, 6.4). A leader that has applied the no-op of its own term notes its commit
 index, then asks all members to confirm its term. Once a majority has, itself included, no newer
 leader can have acknowledged anything before the question was sent. So the noted index covers every
 operation acknowledged before the read arrived. The read then waits until that index is applied on
 the tracker that answers. All reads of one step share a round. A follower asks the leader for the
-index, with one question for all reads of a step.
+index, with one question for all reads of a step (:mod:`.forwarding`).
+
+::
+
+    probe      {"term": t, "round": n}      leader to all
+    probed     {"term": t, "round": n}      my term is t, too
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable
-from dataclasses import field
 from functools import partial
 from heapq import heapify, heappop, heappush
-from typing import Protocol
 
 from tracker_raft.config import NodeConfig
 from tracker_raft.errors import Busy, NoLeader, P2PError
 from tracker_raft.protocol.commands import Level
+from tracker_raft.raft.engine.engine import Engine
+from tracker_raft.raft.interfaces import Links
+from tracker_raft.raft.membership.members import Membership
+from tracker_raft.raft.proposals.pending import HERE
+from tracker_raft.raft.wakeups import StepKind, StepScheduler
 from tracker_raft.support.boundary import Boundary
 from tracker_raft.support.net.budgets import Reservation, Reservations
 from tracker_raft.support.structs import dataclass
@@ -33,304 +39,74 @@ GONE_MIN = 64
 """The number of answered reads that may stay in the heap of waiting reads, however few others
 wait."""
 
-Granted = Callable[[int | None, P2PError | None], None]
-"""The callback of a linearizable read. It is called once, with the log index to wait for or with
-the reason why there is none."""
-
-
 ReadDone = Callable[[P2PError | None], None]
 """The callback of a read. It is called once: with None when the state machine may be queried, or
 with an error."""
+Granted = Callable[[int | None], None]
+"""The callback of another tracker's read. It is called once, with the log index to wait for, or
+with None if there is none."""
 
 
-@dataclass(slots=True)
-class Waiter:
-    """A linearizable read that waits to learn the log index at which it may be answered."""
+@dataclass(slots=True, eq=False)
+class _Read:
+    """A read that waits for its log index, and then for that entry to be applied."""
 
     deadline_s: float
-    granted: Granted
-    remote: bool = False
-    """Whether the read came from another tracker, which retries by itself."""
+    done: ReadDone | None = None
+    granted: Granted | None = None
+    """Takes the place of ``done`` if the read came from another tracker. That one waits for the
+    entry, and retries by itself."""
+    slot: Reservation | None = None
+    has_index: bool = False
     answered: bool = False
-
-    def answer(self, index: int | None, error: P2PError | None = None) -> None:
-        if not self.answered:
-            self.answered = True
-            self.granted(index, error)
 
 
 @dataclass(slots=True)
 class _Round:
-    index: int
-    asked_s: float
-    waiters: list[Waiter]
-    confirmed: set[str] = field(default_factory=set)
+    """Reads that share one question: to ``leader`` for an index, or with :data:`HERE` to the voters
+    whether this node still leads. Only the second kind uses the last three fields."""
 
-
-class ReadBarrier:
-    """Holds a tracker's linearizable reads until the leader confirms the log index at which they
-    may be answered."""
-
-    def __init__(self, members: int) -> None:
-        self.members = members
-        self._voters: frozenset[str] | None = None
-        """The voters other than this node. None means that every node that confirms counts."""
-        self.waiting: list[Waiter] = []
-        """The reads for which no confirmation has been requested yet. Callers must not change
-        it."""
-        self._rounds: dict[int, _Round] = {}
-        self._asked: dict[int, tuple[str, list[Waiter]]] = {}
-        self._numbers = 0
-
-    def set_voters(self, voters: frozenset[str]) -> None:
-        """Set the voters other than this node, whose confirmations count toward a majority."""
-        self.members, self._voters = len(voters) + 1, voters
-        for number in list(self._rounds):
-            self._settle(number)
-
-    def add(self, waiter: Waiter) -> None:
-        self.waiting.append(waiter)
-
-    # -- on the leader ---------------------------------------------------------------------------
-
-    def begin_round(self, commit: int, now_s: float) -> int | None:
-        """Start a round that confirms this node's leadership for all waiting reads, at index
-        ``commit``. Return the round's number for the probes, or None if this node is alone and
-        needs none."""
-        waiters, self.waiting = self.waiting, []
-        if self.members == 1:
-            for waiter in waiters:
-                waiter.answer(commit)
-            return None
-        self._numbers += 1
-        self._rounds[self._numbers] = _Round(commit, now_s, waiters)
-        return self._numbers
-
-    def confirmed(self, number: int, node: str) -> None:
-        """Count the confirmation of this leader's term that ``node`` gave in round ``number``."""
-        found = self._rounds.get(number)
-        if found is None:
-            return
-        found.confirmed.add(node)
-        self._settle(number)
-
-    def _settle(self, number: int) -> None:
-        found = self._rounds[number]
-        counted = found.confirmed if self._voters is None else found.confirmed & self._voters
-        if 1 + len(counted) > self.members / 2:
-            del self._rounds[number]
-            for waiter in found.waiters:
-                waiter.answer(found.index)
-
-    def retry_rounds(self, asked_before_s: float) -> None:
-        """Repeat the confirmation rounds that began before ``asked_before_s``, because their probes
-        were lost with a link."""
-        for number in [n for n, r in self._rounds.items() if r.asked_s < asked_before_s]:
-            self.waiting.extend(self._rounds.pop(number).waiters)
-
-    def lost_leadership(self) -> None:
-        for number in list(self._rounds):
-            self.waiting.extend(self._rounds.pop(number).waiters)
-        for waiter in self.waiting:
-            if waiter.remote:
-                waiter.answer(None, NoLeader("this tracker does not lead any more"))
-        self.waiting = [waiter for waiter in self.waiting if not waiter.answered]
-
-    def return_to_clients(self) -> None:
-        """Refuse all waiting reads, because no leader has been reachable for some time."""
-        waiting, self.waiting = self.waiting, []
-        for waiter in waiting:
-            waiter.answer(None, NoLeader("no leader is reachable from here"))
-
-    # -- on a follower ---------------------------------------------------------------------------
-
-    def ask_leader(self, leader: str) -> int:
-        """Group all waiting reads into one request to ``leader``, and return its number."""
-        self._numbers += 1
-        self._asked[self._numbers] = leader, self.waiting
-        self.waiting = []
-        return self._numbers
-
-    def index_received(self, number: int, index: int | None, node: str) -> bool:
-        """Give the reads of request ``number`` the ``index`` with which ``node`` answered.
-
-        None means that the node does not lead. The result is then False, so that it is not asked
-        again at once. Answers of a node that was not asked are ignored.
-        """
-        if self._asked.get(number, ("", []))[0] != node:
-            return True
-        _, waiters = self._asked.pop(number)
-        if index is None:
-            self.waiting.extend(waiters)
-            return False
-        for waiter in waiters:
-            waiter.answer(index)
-        return True
-
-    def leader_is(self, leader: str | None) -> None:
-        """Requeue the reads that were sent to any node but ``leader``. None means that no leader is
-        reachable."""
-        if self._asked:
-            for asked in {asked for asked, _ in self._asked.values()} - {leader}:
-                self.link_lost(asked)
-
-    def link_lost(self, node: str) -> None:
-        """Requeue the reads that were sent to ``node``, whose link broke."""
-        for number, (asked, waiters) in list(self._asked.items()):
-            if asked == node:
-                del self._asked[number]
-                self.waiting.extend(waiters)
-
-    # -- deadlines -------------------------------------------------------------------------------
-
-    def expire(self, now_s: float) -> None:
-        """Refuse every read whose deadline is over."""
-        if not (self.waiting or self._asked or self._rounds):
-            return
-        for group in self._groups():
-            for waiter in group:
-                if waiter.deadline_s <= now_s:
-                    waiter.answer(None, NoLeader("no leader confirmed the read in time"))
-            group[:] = [waiter for waiter in group if not waiter.answered]
-        self._rounds = {n: r for n, r in self._rounds.items() if r.waiters}
-        self._asked = {n: asked for n, asked in self._asked.items() if asked[1]}
-
-    def refuse_all(self, error: P2PError) -> None:
-        for group in self._groups():
-            for waiter in group:
-                waiter.answer(None, error)
-        self.waiting, self._asked, self._rounds = [], {}, {}
-
-    def _groups(self) -> list[list[Waiter]]:
-        asked = [waiters for _, waiters in self._asked.values()]
-        return [self.waiting, *asked, *(r.waiters for r in self._rounds.values())]
-
-
-class AppliedLog(Protocol):
-    """The part of the Raft engine that reads need: the index of the last applied entry."""
-
-    @property
-    def raftLastApplied(self) -> int: ...
-
-
-class AppliedWaiters:
-    """Reads that have their index and wait until it is applied here."""
-
-    def __init__(self) -> None:
-        self._heap: list[tuple[int, int, float, ReadDone]] = []
-        self._gone: set[ReadDone] = set()
-        """The callbacks that :meth:`forget` cancelled and that are still in the heap."""
-        self._numbers = 0
-
-    def __len__(self) -> int:
-        return len(self._heap) - len(self._gone)
-
-    def forget(self, done: ReadDone) -> None:
-        """Cancel the waiting read whose callback is ``done``. The callback may still be called, and
-        must ignore that."""
-        self._gone.add(done)
-        if len(self._gone) > GONE_MIN and 2 * len(self._gone) > len(self._heap):
-            self._heap = [waiter for waiter in self._heap if waiter[3] not in self._gone]
-            heapify(self._heap)
-            self._gone.clear()
-
-    def add(self, index: int, deadline_s: float, done: ReadDone) -> None:
-        self._numbers += 1
-        heappush(self._heap, (index, self._numbers, deadline_s, done))
-
-    def wake(self, applied: int, now_s: float) -> None:
-        """Answer the reads that ``applied`` covers, and refuse those whose deadline is over."""
-        if not self._heap:
-            return
-        while self._heap and self._heap[0][0] <= applied:
-            done = heappop(self._heap)[3]
-            self._gone.discard(done)
-            done(None)
-        late = [waiter for waiter in self._heap if waiter[2] <= now_s]
-        if late:
-            self._heap = [waiter for waiter in self._heap if waiter[2] > now_s]
-            heapify(self._heap)
-            for index, _, _, done in late:
-                self._gone.discard(done)
-                done(NoLeader(f"entry {index} did not arrive here in time, {applied} did"))
-
-    def refuse_all(self, error: P2PError) -> None:
-        waiting, self._heap = self._heap, []
-        self._gone.clear()
-        for _, _, _, done in waiting:
-            done(error)
-
-
-class _Asked:
-    """A waiting read, which holds one of the tracker's limited slots for reads."""
-
-    __slots__ = ("applying", "claim", "done", "reads", "waiter")
-
-    def __init__(self, reads: Reads, owner: str, holder: Hashable, done: ReadDone) -> None:
-        """Reserve a slot for the read. Raises :class:`Busy` if none is free."""
-        self.reads = reads
-        self.done: ReadDone | None = done
-        self.waiter: Waiter | None = None
-        """The read's entry in the :class:`ReadBarrier`, while it waits for a log index."""
-        self.applying = False
-        """Whether the read has its log index and waits until that entry is applied."""
-        self.claim: Reservation | None = reads.places.take(owner, holder, self.give_up)
-
-    def answer(self, error: P2PError | None) -> None:
-        done, self.done = self.done, None
-        if done is not None:
-            assert self.claim is not None
-            self.reads.places.release(self.claim)
-            self.claim = self.waiter = None  # they refer to this: no cycle is left to the collector
-            # This usually runs within a step of the replica.
-            self.reads.boundary.guard("read", done, error)
-
-    def give_up(self, error: P2PError) -> None:
-        """Fail this read with ``error``, because another read takes its slot."""
-        if self.waiter is not None:
-            self.waiter.answered = True
-        if self.applying:
-            self.reads.forget(self)
-        self.answer(error)
-
-    def granted(self, deadline_s: float, index: int | None, error: P2PError | None) -> None:
-        if index is None:
-            self.answer(error)
-        elif self.done is not None:
-            self.reads.when_applied(self, index, deadline_s)
+    leader: str
+    reads: list[_Read]
+    confirmed: set[str]
+    index: int = 0
+    asked_s: float = 0.0
 
 
 class Reads:
     """All reads of one tracker that are not answered yet, at any level.
 
-    At most ``limits.reads_max`` wait at a time. Beyond that a new read takes the place of one whose
+    At most ``limits.reads_max`` wait at a time. Beyond that a new read takes the slot of one whose
     owner has most of them, or is refused as ``busy`` (:mod:`tracker_raft.support.net.budgets`).
     """
 
     def __init__(
         self,
         config: NodeConfig,
-        log: AppliedLog,
-        kick: Callable[[], None],
-        boundary: Boundary | None = None,
+        engine: Engine,
+        links: Links,
+        steps: StepScheduler,
+        boundary: Boundary,
     ) -> None:
-        """Begin without reads. ``kick()`` asks the replica for a step that advances the log."""
-        self.boundary = boundary or Boundary()
-        self.barrier = ReadBarrier(len(config.members))
-        self.places = Reservations("reads wait", config.limits.reads_max)
-        self._waiters = AppliedWaiters()
-        self._log = log
-        self._kick = kick
+        self._engine = engine
+        self._links = links
+        self._steps = steps
+        self._boundary = boundary
+        self._repeat_after_s = 4 * config.timing.heartbeat_s
+        self.slots = Reservations("reads wait", config.limits.reads_max)
+        self.waiting: list[_Read] = []
+        """The reads that are in no round yet. Callers must not change it."""
+        self._rounds: dict[int, _Round] = {}
+        self._numbers = 0
+        self._by_index: list[tuple[int, int, _Read]] = []
+        """A heap of the reads that have their index, and wait until it is applied here. One that
+        has lost its slot stays in it for a while."""
+        self._arrivals = 0
+        self.behind = 0
+        """The number of unanswered reads in that heap."""
         self._refusal: P2PError | None = None
 
-    @property
-    def under_way(self) -> int:
-        """The number of reads that are not answered yet."""
-        return self.places.held
-
-    def __len__(self) -> int:
-        """Return the number of reads that wait for a log index, or for an entry to arrive here."""
-        return len(self.barrier.waiting) + len(self._waiters)
+    # -- arriving --------------------------------------------------------------------------------
 
     def read(
         self,
@@ -351,40 +127,205 @@ class Reads:
         if self._refusal is not None:
             done(self._refusal)
             return
-        if level is Level.LOCAL or (level is Level.SESSION and self._log.raftLastApplied >= seen):
+        if level is Level.LOCAL or (
+            level is Level.SESSION and self._engine.raftLastApplied >= seen
+        ):
             done(None)
             return
+        read = _Read(deadline_s, done)
         try:
-            asked = _Asked(self, owner, holder, done)
+            read.slot = self.slots.take(owner, holder, partial(self._give_up, read))
         except Busy as busy:
             done(Busy(busy.message, retry_after_s=READS_RETRY_S))
             return
         if level is Level.SESSION:
-            self.when_applied(asked, seen, deadline_s)
+            self._grant(read, seen)
         else:
-            asked.waiter = Waiter(deadline_s, partial(asked.granted, deadline_s))
-            self.barrier.add(asked.waiter)
-            self._kick()
+            self.waiting.append(read)
+            self._steps.request(StepKind.LOG)
 
-    def when_applied(self, asked: _Asked, index: int, deadline_s: float) -> None:
-        if self._log.raftLastApplied >= index:
-            asked.answer(None)
+    def add_forwarded(self, deadline_s: float, granted: Granted) -> None:
+        """Take in the question of another tracker for an index. This node must be the leader."""
+        self.waiting.append(_Read(deadline_s, None, granted))
+
+    # -- finding the index, on the leader --------------------------------------------------------
+
+    def confirm_term(self) -> None:
+        """Ask the voters to confirm that this node still leads, for all waiting reads. A round that
+        has taken long is repeated, because its probes were lost with a link."""
+        if not (self.waiting or self._rounds):
+            return
+        now_s = self._steps.time()
+        for number, asked in list(self._rounds.items()):
+            if asked.asked_s < now_s - self._repeat_after_s:
+                self.waiting += self._rounds.pop(number).reads
+        if self.waiting:
+            self._begin_round(now_s)
+
+    def _begin_round(self, now_s: float) -> None:
+        engine = self._engine
+        reads, self.waiting = self.waiting, []
+        index = engine.raftCommitIndex
+        if not engine.voters:
+            for read in reads:
+                self._grant(read, index)
+            return
+        self._numbers += 1
+        self._rounds[self._numbers] = _Round(HERE, reads, set(), index, now_s)
+        probe = {"type": "probe", "term": engine.raftCurrentTerm, "round": self._numbers}
+        for node in tuple(engine.voters):
+            self._links.send(node, probe)
+        engine.send_now()  # the followers that asked need these entries to answer
+
+    def probe_received(self, node: str, term: int, number: int) -> None:
+        """Confirm ``term`` to the leader ``node``, if it is this node's term too."""
+        if term == self._engine.raftCurrentTerm:
+            self._links.send(node, {"type": "probed", "term": term, "round": number})
+
+    def confirmed(self, node: str, term: int, number: int) -> None:
+        """Count the confirmation of ``term`` that ``node`` gave in round ``number``."""
+        is_current = self._engine.leads and term == self._engine.raftCurrentTerm
+        if is_current and (asked := self._rounds.get(number)) is not None:
+            asked.confirmed.add(node)
+            self._grant_if_confirmed(number)
+
+    def members_changed(self, membership: Membership) -> None:
+        """Count the confirmations again, now that the engine has other voters."""
+        for number in list(self._rounds):
+            self._grant_if_confirmed(number)
+
+    def _grant_if_confirmed(self, number: int) -> None:
+        asked, voters = self._rounds[number], self._engine.voters
+        votes = 1 + len(asked.confirmed.intersection(voters))
+        if asked.leader == HERE and 2 * votes > 1 + len(voters):
+            del self._rounds[number]
+            for read in asked.reads:
+                self._grant(read, asked.index)
+
+    def lost_leadership(self) -> None:
+        """Let this tracker's reads wait for the next leader, and send those of others back."""
+        self.take_back(HERE)
+        for read in self.waiting:
+            if read.granted is not None:
+                self._answer(read, NoLeader("this tracker does not lead any more"))
+        self.waiting = [read for read in self.waiting if not read.answered]
+
+    # -- finding the index, on a follower --------------------------------------------------------
+
+    def handed_to(self, leader: str) -> int:
+        """Group all waiting reads into one question to ``leader``, and return its number."""
+        self._numbers += 1
+        self._rounds[self._numbers] = _Round(leader, self.waiting, set())
+        self.waiting = []
+        return self._numbers
+
+    def returned(self, number: int, index: int | None, node: str) -> bool:
+        """Give the reads of question ``number`` the ``index`` with which ``node`` answered.
+
+        None means that the node does not lead. The result is then False, so that it is not asked
+        again at once. Answers of a node that was not asked are ignored.
+        """
+        asked = self._rounds.get(number)
+        if asked is None or asked.leader != node:
+            return True
+        del self._rounds[number]
+        if index is None:
+            self.waiting += asked.reads
+            return False
+        for read in asked.reads:
+            self._grant(read, index)
+        return True
+
+    def take_back(self, leader: str) -> None:
+        """Requeue the reads that ``leader`` has not answered, because its answer is lost or too
+        late."""
+        for number, asked in list(self._rounds.items()):
+            if asked.leader == leader:
+                self.waiting += self._rounds.pop(number).reads
+
+    # -- waiting for the entry -------------------------------------------------------------------
+
+    def _grant(self, read: _Read, index: int) -> None:
+        """Let ``read`` go on, now that its log index is known."""
+        if read.answered:
+            return
+        if read.granted is not None:
+            read.answered = True
+            read.granted(index)
+        elif self._engine.raftLastApplied >= index:
+            self._answer(read, None)
         else:
-            asked.applying = True
-            self._waiters.add(index, deadline_s, asked.answer)
-            self._kick()
-
-    def forget(self, asked: _Asked) -> None:
-        """Stop waiting for the log index of ``asked``, a read that was answered before that entry
-        arrived."""
-        self._waiters.forget(asked.answer)
+            read.has_index = True
+            self.behind += 1
+            self._arrivals += 1
+            heappush(self._by_index, (index, self._arrivals, read))
+            self._steps.request(StepKind.LOG)
 
     def wake(self, now_s: float) -> None:
-        """Answer the reads whose index is applied, and refuse those whose deadline is over."""
-        self._waiters.wake(self._log.raftLastApplied, now_s)
+        """Answer the reads whose index is applied, and refuse those that waited too long for it."""
+        if not self._by_index:
+            return
+        applied = self._engine.raftLastApplied
+        while self._by_index and self._by_index[0][0] <= applied:
+            self._answer(heappop(self._by_index)[2], None)
+        late = [row for row in self._by_index if row[2].deadline_s <= now_s]
+        if late:
+            self._by_index = [row for row in self._by_index if row[2].deadline_s > now_s]
+            heapify(self._by_index)
+            for index, _, read in late:
+                why = f"entry {index} did not arrive here in time, {applied} did"
+                self._answer(read, NoLeader(why))
+
+    def _answer(self, read: _Read, error: P2PError | None) -> None:
+        """End ``read`` and free its slot, unless it has ended before."""
+        if read.answered:
+            return
+        read.answered = True
+        if read.granted is not None:
+            read.granted(None)
+            return
+        if read.has_index:
+            self.behind -= 1
+        done, slot = read.done, read.slot
+        assert done is not None and slot is not None
+        read.done = read.slot = None  # the slot refers to the read: leave no cycle to the collector
+        self.slots.release(slot)
+        self._boundary.guard("read", done, error)  # this usually runs within a step of the replica
+
+    # -- failing ---------------------------------------------------------------------------------
+
+    def _give_up(self, read: _Read, error: P2PError) -> None:
+        """Fail ``read`` with ``error``, because another read takes its slot."""
+        self._answer(read, error)
+        gone = len(self._by_index) - self.behind
+        if gone > GONE_MIN and gone > self.behind:
+            self._by_index = [row for row in self._by_index if not row[2].answered]
+            heapify(self._by_index)
+
+    def expire(self, now_s: float) -> None:
+        """Refuse the reads whose deadline is over before they have an index."""
+        if not (self.waiting or self._rounds):
+            return
+        for reads in self._without_index():
+            for read in reads:
+                if read.deadline_s <= now_s:
+                    self._answer(read, NoLeader("no leader confirmed the read in time"))
+            reads[:] = [read for read in reads if not read.answered]
+        self._rounds = {number: asked for number, asked in self._rounds.items() if asked.reads}
+
+    def return_to_clients(self) -> None:
+        """Refuse all waiting reads, because no leader has been reachable for some time."""
+        waiting, self.waiting = self.waiting, []
+        for read in waiting:
+            self._answer(read, NoLeader("no leader is reachable from here"))
 
     def refuse_all(self, error: P2PError) -> None:
         """Refuse what waits, and every later read, with ``error``."""
         self._refusal = error
-        self.barrier.refuse_all(error)
-        self._waiters.refuse_all(error)
+        for reads in (*self._without_index(), [read for _, _, read in self._by_index]):
+            for read in reads:
+                self._answer(read, error)
+        self.waiting, self._rounds, self._by_index = [], {}, []
+
+    def _without_index(self) -> list[list[_Read]]:
+        return [self.waiting, *(asked.reads for asked in self._rounds.values())]

@@ -13,7 +13,7 @@ from typing import Final
 
 from tracker_raft.protocol.entries import operation_name, unpack_operations
 from tracker_raft.protocol.envelope import request_id
-from tracker_raft.raft.proposals.pending import PendingOperation
+from tracker_raft.raft.proposals.pending import Pending
 from tracker_raft.support.boundary import Boundary
 
 log = logging.getLogger(__name__)
@@ -37,7 +37,7 @@ class WriteLog:
 
     def slow(
         self,
-        batch: Sequence[PendingOperation],
+        batch: Sequence[Pending],
         now_s: float,
         how: str,
         steps: Sequence[tuple[str, float]] = (),
@@ -55,18 +55,18 @@ class WriteLog:
         text = f"took {now_s - slow[0].since_s:.3f} s, {how}"
         self._add(slow, now_s, f"{text}: {', '.join(parts)}" if parts else text)
 
-    def unanswered(self, forwarded: PendingOperation, now_s: float) -> None:
+    def unanswered(self, forwarded: Pending, now_s: float) -> None:
         """Log that this leader did not commit a forwarded operation within its deadline."""
         self._add([forwarded], now_s, "was not committed by this leader within its deadline")
 
-    def _add(self, batch: Sequence[PendingOperation], now_s: float, text: str) -> None:
+    def _add(self, batch: Sequence[Pending], now_s: float, text: str) -> None:
         if now_s < self._next_s:
             self._left_out += sum(one.count for one in batch)
         else:
             self._next_s = now_s + EVERY_S
             self._boundary.guard("write log", self._write, batch, text)
 
-    def _write(self, batch: Sequence[PendingOperation], text: str) -> None:
+    def _write(self, batch: Sequence[Pending], text: str) -> None:
         rows = [row for one in batch for row in unpack_operations(one.packed, one.count)]
         writes = [row for row in rows if row[1]]  # others are in no request session
         for session, seq, _, body in writes[:LINES_MAX]:

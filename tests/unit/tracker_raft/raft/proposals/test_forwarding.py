@@ -2,20 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from pathlib import Path
-from types import SimpleNamespace
-from typing import Any
 
 import msgpack
 import pytest
-from engine_driver import Member, acknowledgement
+from engine_driver import Member
 from hypothesis import given
 from hypothesis import strategies as st
+from proposals_driver import OK, TIMING, Tracker, operation, replies_in
 
-from tracker_raft.config import WireLimits
-from tracker_raft.errors import BadRequest, NoLeader, UnknownOperation
+from tracker_raft.config import RaftTiming
+from tracker_raft.errors import BadRequest, UnknownOperation
 from tracker_raft.machine.operations import unknown
+from tracker_raft.protocol import wire
 from tracker_raft.protocol.commands import RENEW_MANY
 from tracker_raft.protocol.entries import (
     pack_entry,
@@ -24,98 +23,13 @@ from tracker_raft.protocol.entries import (
     unpack_operations,
 )
 from tracker_raft.protocol.wire import Message
-from tracker_raft.raft.proposals.forwarding import Forwarding, check_forwarded
-from tracker_raft.raft.proposals.pending import Position, Reply
-from tracker_raft.raft.proposals.queue import ProposalQueue
-from tracker_raft.raft.proposals.read_index import ReadBarrier, Waiter
-from tracker_raft.support.boundary import Boundary
-from tracker_raft.versions import NEWEST, OLDEST
+from tracker_raft.raft.proposals.forwarding import check_forwarded
+from tracker_raft.raft.proposals.pending import NOWHERE
+from tracker_raft.versions import OLDEST
 
 OPEN = pack_operation(0, 0, 0, {"op": "open_session"})
-LEADERLESS_S = 0.4
-
-
-class Lines:
-    """Remembers what was sent and which links were broken."""
-
-    def __init__(self) -> None:
-        self.sent: list[tuple[str, Message]] = []
-        self.dropped: list[tuple[str, str]] = []
-        self.connected = self.sitting = ("n2", "n3")
-        self.version = NEWEST
-
-    def linked(self, node: str) -> bool:
-        return node in self.connected
-
-    def newest_version(self, node: str) -> int:
-        return self.version if node in self.connected else 0
-
-    def send(self, node: str, message: Message) -> bool:
-        self.sent.append((node, message))
-        return True
-
-    def is_member(self, node: str) -> bool:
-        return node in self.sitting
-
-    def flush(self) -> None: ...
-
-    def backlog(self, node: str) -> int:
-        return 0
-
-    def drop(self, node: str, reason: str) -> None:
-        self.dropped.append((node, reason))
-
-    def reconnect(self, node: str, done: object) -> None: ...
-
-
-class Office:
-    """Colleagues of node ``n1`` at time ``now_s``, with all they write into."""
-
-    def __init__(self, directory: Path) -> None:
-        self.now_s = 100.0
-        self.version = NEWEST
-        self.member = Member(directory)
-        self.queue = ProposalQueue(pending_max=10, operation_bytes_max=1000)
-        self.barrier = ReadBarrier(3)
-        self.links = Lines()
-        host: Any = SimpleNamespace(machine=self)  # which has a version
-        steps: Any = SimpleNamespace(time=lambda: self.now_s, request=lambda kind: None)
-        self.forwarding = Forwarding(
-            self.member.engine,
-            self.queue,
-            self.barrier,
-            self.links,
-            host,
-            steps,
-            Boundary(),
-            limits=WireLimits(),
-            leaderless_s=LEADERLESS_S,
-            silence_s=LEADERLESS_S / 4,
-        )
-
-    def lead(self) -> int:
-        term = self.member.lead()
-        self.member.filtered("n2", acknowledgement(term, self.member.journal.last_index + 1))
-        self.member.engine.doTick(0)
-        assert self.member.engine.leads
-        return term
-
-
-@pytest.fixture
-def office(tmp_path: Path) -> Iterator[Office]:
-    office = Office(tmp_path)
-    yield office
-    office.member.close()
-
-
-def replies_in(answer: Message) -> list[tuple[Reply, Position]]:
-    """What one ``answered`` says of each operation."""
-    return [
-        (reply, (index, place))
-        for index, places, some in answer["runs"]
-        for place, reply in zip(places, some, strict=True)
-    ]
-
+LEADERLESS_S = 2 * TIMING.election_timeout_s
+NO_LEADER = {"error": "no_leader", "message": "not me"}
 
 INFINITE, NAN = float("inf"), float("nan")
 HOSTILE: list[Message] = [
@@ -159,15 +73,13 @@ HOSTILE: list[Message] = [
 
 
 @pytest.mark.parametrize("message", HOSTILE, ids=str)
-def test_a_message_that_makes_no_sense_costs_the_link_and_no_more(
-    office: Office, message: Message
-) -> None:
+def test_a_message_that_makes_no_sense_costs_the_link_and_no_more(message: Message) -> None:
     """Broken: a member with a defect stops this tracker, or leaves something that never ends."""
-    office.lead()
-    office.forwarding.received("n2", message)
-    assert [node for node, _ in office.links.dropped] == ["n2"]
-    assert office.links.sent == []
-    assert len(office.queue.waiting) == 0
+    tracker = Tracker().lead()
+    tracker.proposals.forwarding.received("n2", message)
+    assert tracker.links.dropped == ["n2"]
+    assert tracker.links.sent == []
+    assert not tracker.proposals.waiting
 
 
 @pytest.mark.parametrize(
@@ -186,119 +98,113 @@ def test_a_message_that_makes_no_sense_costs_the_link_and_no_more(
     ids=str,
 )
 def test_only_one_known_operation_comes_into_the_log(
-    office: Office, packed: object, error: type[BadRequest]
+    packed: object, error: type[BadRequest]
 ) -> None:
     """Broken: one forwarded operation stops every tracker, or takes a whole entry with it."""
-    check_forwarded(OPEN)
-    with pytest.raises(error):
-        check_forwarded(packed)
-    office.lead()
-    message = {"type": "forward", "batch": 4, "left_ms": 1000, "ops": (packed, OPEN)}
-    office.forwarding.received("n2", message)
-    assert len(office.queue.waiting) == 1, "the other operation of the batch is not held up"
-    (pending,) = office.queue.take(100_000)
-    pending.answer({"ok": {}}, (7, 0))
-    ((node, answer),) = office.links.sent
+    tracker = Tracker().lead()
+    tracker.receive_writes("n2", packed, OPEN, batch=4)
+    tracker.step()
+    assert tracker.engine.entries == [pack_entry(0, [OPEN])], "only the other one is logged"
+    tracker.commit(7, {"ok": {}})
+    ((node, answer),) = tracker.links.sent
     assert (node, answer["type"], answer["batch"]) == ("n2", "answered", 4)
     (refusal, nowhere), good = replies_in(answer)
     assert (refusal["error"], nowhere) == (error.code, (0, 0))
-    assert good == ({"ok": {}}, (7, 0))
+    assert good == (OK, (7, 0))
 
 
-def test_a_forwarded_batch_is_answered_once_all_of_it_is(office: Office) -> None:
+def test_a_forwarded_batch_is_answered_once_all_of_it_is() -> None:
     """Broken: the follower takes a half answered batch for unknown and runs it again."""
-    office.lead()
-    office.version = OLDEST
-    message = {"type": "forward", "batch": 9, "left_ms": 50, "ops": (OPEN, OPEN)}
-    office.forwarding.received("n3", message)
-    first, second = office.queue.take(100_000)
-    assert first.deadline_s == pytest.approx(100.05)
-    second.answer({"ok": 2}, (5, 1))
-    assert office.links.sent == []
-    first.answer({"ok": 1}, (5, 0))
-    ((_, answer),) = office.links.sent
-    assert replies_in(answer) == [({"ok": 1}, (5, 0)), ({"ok": 2}, (5, 1))]
+    tracker = Tracker(timing=RaftTiming(entry_bytes_max=200)).lead()
+    tracker.receive_writes("n3", operation("a" * 70), operation("b" * 70), left_ms=50)
+    tracker.step()
+    assert tracker.proposals.due_s(9.0, 0.0) == pytest.approx(0.05)
+    tracker.engine.unsettled.reverse()
+    tracker.commit(6, {"ok": 2})
+    assert tracker.links.sent == []
+    tracker.commit(5, {"ok": 1})
+    assert replies_in(*tracker.sent("answered")) == [(wire.pack(1), (5, 0)), (wire.pack(2), (6, 0))]
 
 
-def test_what_was_forwarded_together_is_logged_and_answered_together(office: Office) -> None:
+def test_what_was_forwarded_together_is_logged_and_answered_together() -> None:
     """Broken: replies go to the wrong operations, or the limit of an entry is passed over."""
-    office.lead()
-    office.queue.pending_max = office.queue.admission.limit = 30
-    many = [pack_operation(7, seq, 1, {"op": "remove", "name": "x" * 90}) for seq in range(1, 26)]
-    message = {"type": "forward", "batch": 3, "left_ms": 50, "ops": tuple(many)}
-    office.forwarding.received("n2", message)
-    own: list[object] = []
-    office.queue.add(OPEN, 101.0, lambda *answer: own.append(answer))
-    taken = office.queue.take(100_000)
-    assert [one.count for one in taken] == [8, 8, 8, 1, 1], "of 1,000 bytes at most"
-    assert b"".join(one.packed for one in taken) == b"".join(many) + OPEN
-    replies = [bytes([place]) for place in range(26)]
-    positions = [2 * place for place in range(26)]
-    office.queue.committed(office.queue.proposed(taken), 8, replies, positions)
-    assert own == [(replies[25], (8, 50))]
-    ((node, answer),) = office.links.sent
+    tracker = Tracker(timing=RaftTiming(entry_bytes_max=2000)).lead()
+    names = [f"{number:090}" for number in range(25)]
+    tracker.receive_writes("n2", *map(operation, names), batch=3)
+    tracker.write("own")
+    tracker.step()
+    expected = [names[:8], names[8:16], names[16:24], [names[24], "own"]]
+    assert tracker.entries == expected, "of 1,000 bytes at most"
+    places = []
+    for index, entry in enumerate(expected, 5):
+        positions = [2 * place for place in range(len(entry))]
+        places += [
+            (wire.pack(name), (index, at)) for name, at in zip(entry, positions, strict=True)
+        ]
+        tracker.commit(index, *({"ok": name} for name in entry), positions=positions)
+    assert tracker.answers == [("own", *places.pop())]
+    ((node, answer),) = tracker.links.sent
     assert (node, answer["type"], answer["batch"]) == ("n2", "answered", 3)
-    assert replies_in(answer) == [(replies[place], (8, 2 * place)) for place in range(25)]
+    assert (replies_in(answer), len(answer["runs"])) == (places, 4)
 
 
-def test_of_a_batch_so_many_are_taken_in_as_there_is_room_for(office: Office) -> None:
+def test_of_a_batch_so_many_are_taken_in_as_there_is_room_for() -> None:
     """Broken: a full leader refuses what it could do, or takes in more than it may."""
-    office.lead()
-    message = {"type": "forward", "batch": 3, "left_ms": 50, "ops": (OPEN,) * 12}
-    office.forwarding.received("n2", message)
-    taken = office.queue.take(100_000)
-    assert sum(one.count for one in taken) == 10 == office.queue.pending_max
-    office.queue.committed(office.queue.proposed(taken), 8, [b"\x80"] * 10)
-    ((_, answer),) = office.links.sent
-    told = replies_in(answer)
-    assert told[:10] == [(b"\x80", (8, place)) for place in range(10)]
-    assert [(reply["error"], at) for reply, at in told[10:]] == [("busy", (0, 0))] * 2
+    tracker = Tracker(intake_max=10).lead()
+    tracker.write("a", "b")
+    tracker.receive_writes("n2", *[OPEN] * 10)
+    tracker.step()
+    tracker.commit(8)
+    told = replies_in(*tracker.sent("answered"))
+    assert told[:8] == [(OK, (8, place)) for place in range(2, 10)]
+    assert [(reply["error"], at) for reply, at in told[8:]] == [("busy", (0, 0))] * 2
 
 
-def test_an_older_release_is_answered_in_its_words(office: Office) -> None:
+def test_an_older_release_is_answered_in_its_words() -> None:
     """Broken: a tracker that is not upgraded yet breaks the link, and its clients wait."""
-    office.lead()
-    office.links.version = OLDEST
+    tracker = Tracker().lead()
+    tracker.links.version = OLDEST
     refused = pack_operation(0, 0, 0, {"op": "from_the_future"})
-    message = {"type": "forward", "batch": 9, "left_ms": 50, "ops": (OPEN, refused, OPEN)}
-    office.forwarding.received("n2", message)
-    taken = office.queue.take(100_000)
-    office.queue.committed(office.queue.proposed(taken), 5, [b"\x81\xa1a\x01", {"error": "x"}])
-    ((_, answer),) = office.links.sent
+    tracker.receive_writes("n2", OPEN, refused, OPEN, batch=9)
+    tracker.step()
+    tracker.commit(5, {"ok": {"a": 1}}, {"error": "x"})
+    ((_, answer),) = tracker.links.sent
     assert (answer["type"], answer["batch"]) == ("forwarded", 9)
     first, (refusal, nowhere), third = answer["replies"]
     assert first == ({"ok": {"a": 1}}, (5, 0)) and third == ({"error": "x"}, (5, 1))
     assert (refusal["error"], nowhere) == ("unknown_op", (0, 0))
 
 
-def test_what_the_leader_packed_comes_to_the_client_as_it_is(office: Office) -> None:
+def test_what_the_leader_packed_comes_to_the_client_as_it_is() -> None:
     """Broken: a follower looks for an error word in a packed reply, or loses its place."""
-    given: list[object] = []
-    for name in ("packed", "refused", "again", "unknown"):
-        office.queue.add(OPEN, 110.0, lambda *answer, name=name: given.append((name, *answer)))
-    office.forwarding.ask_leader("n2", 1000)
-    ((_, message),) = office.links.sent
-    no_leader = {"error": "no_leader", "message": "not me"}
+    tracker = Tracker().follow("n2")
+    tracker.write("packed", "refused", "again", "unknown")
+    tracker.step()
     conflict = {"error": "conflict", "message": "other content"}
-    runs = ((6, (0, 4), (b"\x80", conflict)), (0, (0,), (no_leader,)))
-    office.forwarding.received("n2", {"type": "answered", "batch": message["batch"], "runs": runs})
-    assert given == [("packed", b"\x80", (6, 0)), ("refused", conflict, (6, 4))]
-    assert [one.unknown for one in office.queue.take(100_000)] == [False, True]
+    runs = ((6, (0, 4), (b"\x80", conflict)), (0, (0,), (NO_LEADER,)))
+    tracker.receive("n2", "answered", batch=tracker.sent("forward")[0]["batch"], runs=runs)
+    assert tracker.answers == [("packed", b"\x80", (6, 0)), ("refused", conflict, (6, 4))]
+    tracker.step(11)
+    assert [tracker.outcomes[name] for name in ("again", "unknown")] == [
+        "no_leader",
+        "outcome_unknown",
+    ]
 
 
 @pytest.mark.parametrize("is_member", [True, False])
 def test_what_the_leader_answered_is_committed_if_it_is_who_it_says(
-    office: Office, is_member: bool
+    tmp_path: Path, is_member: bool
 ) -> None:
     """Broken: a stranger in the place of a member has entries applied that were not committed."""
-    office.member.follow([1, 1])
-    office.links.sitting = ("n2",) if is_member else ()
-    office.queue.add(OPEN, 110.0, lambda reply, at: None)
-    office.forwarding.ask_leader("n2", 1000)
-    ((_, message),) = office.links.sent
-    answer = {"type": "answered", "batch": message["batch"], "runs": ((3, (0,), (b"\x80",)),)}
-    office.forwarding.received("n2", answer)
-    assert office.member.engine.raftCommitIndex == (3 if is_member else 1)
+    member = Member(tmp_path)
+    member.follow([1, 1])
+    tracker = Tracker(engine=member.engine)
+    tracker.links.members = ("n2",) if is_member else ()
+    tracker.write("a")
+    tracker.step()
+    tracker.answer_forward("n2", (OK, (3, 0)))
+    member.close()
+    assert member.engine.raftCommitIndex == (3 if is_member else 1)
 
 
 WORDS = st.sampled_from(
@@ -348,141 +254,129 @@ def test_looked_at_together_and_one_by_one_it_is_the_same(operations: list[bytes
         assert all(passes(msgpack.packb(one)) for one in whole)
 
 
-def test_a_follower_told_to_wait_does_not_ask_at_once_again(office: Office) -> None:
+def test_a_follower_told_to_wait_does_not_ask_at_once_again() -> None:
     """Broken: two trackers that both believe the other leads exchange messages without a pause."""
-    answers: list[Any] = []
-    office.queue.add(OPEN, 110.0, lambda reply, at: answers.append(reply))
-    office.forwarding.ask_leader("n2", 1000)
-    ((node, message),) = office.links.sent
-    assert (node, message["left_ms"], message["ops"]) == ("n2", 10_000, [OPEN])
-    refusal = {"error": "no_leader", "message": "not me"}
-    answer = {"type": "forwarded", "batch": message["batch"], "replies": ((refusal, (0, 0)),)}
-    office.forwarding.received("n2", answer)
-    office.forwarding.ask_leader("n2", 1000)
-    assert len(office.links.sent) == 1
-    office.now_s += 0.02
-    office.forwarding.ask_leader("n2", 1000)
-    assert len(office.links.sent) == 2
-    assert answers == []
+    tracker = Tracker().follow("n2")
+    tracker.write("a")
+    tracker.step()
+    ((node, message),) = tracker.links.sent
+    assert (node, message["left_ms"], message["ops"]) == ("n2", 10_000, [operation("a")])
+    tracker.receive("n2", "forwarded", batch=message["batch"], replies=((NO_LEADER, NOWHERE),))
+    tracker.step()
+    assert len(tracker.links.sent) == 1
+    tracker.step(0.02)
+    assert len(tracker.links.sent) == 2
+    assert tracker.answers == []
 
 
-def test_what_waits_where_no_leader_is_reachable_is_given_back_after_a_while(
-    office: Office,
-) -> None:
+def test_what_waits_where_no_leader_is_reachable_is_given_back_after_a_while() -> None:
     """Broken: clients of a tracker that is cut off wait there though another one could serve."""
-    told: list[Any] = []
-    office.queue.add(OPEN, 200.0, lambda reply, at: told.append(reply["error"]))
-    office.barrier.add(Waiter(200.0, lambda index, error: told.append(type(error))))
-    office.forwarding.ask_leader(None, 1000)
-    office.now_s += LEADERLESS_S * 0.9
-    office.forwarding.ask_leader(None, 1000)
-    assert told == []
-    office.now_s += LEADERLESS_S * 0.2
-    office.forwarding.ask_leader(None, 1000)
-    assert told == ["no_leader", NoLeader]
+    tracker = Tracker()
+    tracker.write("a")
+    tracker.read("b")
+    tracker.step()
+    tracker.step(LEADERLESS_S * 0.9)
+    assert not tracker.answers and not tracker.read_answers
+    tracker.step(LEADERLESS_S * 1.1)
+    assert (tracker.outcomes, tracker.read_answers) == ({"a": "no_leader"}, [("b", "no_leader")])
 
 
-def test_what_a_lost_leader_was_given_is_given_back_as_unknown(office: Office) -> None:
+def test_what_a_lost_leader_was_given_is_given_back_as_unknown() -> None:
     """Broken: "not run" is said of an operation that a lost leader may have logged."""
-    told: list[Any] = []
-    office.queue.add(OPEN, 200.0, lambda reply, at: told.append(reply["error"]))
-    office.forwarding.ask_leader("n2", 1000)
-    office.forwarding.ask_leader(None, 1000)
-    office.now_s += LEADERLESS_S * 1.1
-    office.forwarding.ask_leader(None, 1000)
-    assert told == ["outcome_unknown"]
+    tracker = Tracker().follow("n2")
+    tracker.write("a")
+    tracker.step()
+    tracker.follow(None).step()
+    tracker.step(LEADERLESS_S * 1.1)
+    assert tracker.outcomes == {"a": "outcome_unknown"}
 
 
-def test_a_read_at_a_node_that_does_not_lead_is_sent_back(office: Office) -> None:
+def test_a_read_at_a_node_that_does_not_lead_is_sent_back() -> None:
     """Broken: a read waits at a deposed leader until its deadline."""
-    office.forwarding.received("n2", {"type": "read", "number": 3})
-    assert office.links.sent == [("n2", {"type": "read_at", "number": 3, "index": None})]
+    tracker = Tracker()
+    tracker.receive("n2", "read", number=3)
+    assert tracker.links.sent == [("n2", {"type": "read_at", "number": 3, "index": None})]
 
 
-def test_a_term_is_confirmed_by_members_of_the_same_term_only(office: Office) -> None:
+def test_a_term_is_confirmed_by_members_of_the_same_term_only() -> None:
     """Broken: a cut-off leader answers reads from a state that is over."""
-    granted: list[int | None] = []
-    term = office.lead()
-    office.barrier.add(Waiter(200.0, lambda index, error: granted.append(index)))
-    office.forwarding.ask_term(("n2", "n3"), 1.0)
+    tracker = Tracker().lead()
+    term = tracker.engine.raftCurrentTerm
+    tracker.read("a")
+    tracker.step()
     probe = {"type": "probe", "term": term, "round": 1}
-    assert office.links.sent == [("n2", probe), ("n3", probe)]
-    office.forwarding.received("n2", {"type": "probed", "term": term - 1, "round": 1})
-    assert granted == []
-    office.forwarding.received("n2", {"type": "probed", "term": term, "round": 1})
-    assert granted == [office.member.engine.raftCommitIndex]
+    assert tracker.links.sent == [("n2", probe), ("n3", probe)]
+    tracker.receive("n2", "probed", term=term - 1, round=1)
+    assert tracker.read_answers == []
+    tracker.receive("n2", "probed", term=term, round=1)
+    assert tracker.read_answers == [("a", "ok")]
 
 
-def test_what_was_asked_of_the_leader_before_is_done_by_the_one_that_leads_now(
-    office: Office,
-) -> None:
+def test_what_was_asked_of_the_leader_before_is_done_by_the_one_that_leads_now() -> None:
     """Broken: what was forwarded to a leader that hangs waits for its link to time out."""
-    granted: list[int | None] = []
-    office.queue.add(OPEN, 110.0, lambda reply, at: None)
-    office.barrier.add(Waiter(200.0, lambda index, error: granted.append(index)))
-    office.forwarding.ask_leader("n2", 1000)
-    assert (len(office.queue.waiting), len(office.barrier.waiting)) == (0, 0)
-    office.lead()
-    office.forwarding.ask_term(("n2", "n3"), 1.0)
-    assert len(office.queue.waiting) == 1
-    assert [m["type"] for _, m in office.links.sent] == ["forward", "read", "probe", "probe"]
+    tracker = Tracker().follow("n2")
+    tracker.write("a")
+    tracker.read("b")
+    tracker.step()
+    assert not tracker.proposals.waiting
+    tracker.lead().step()
+    tracker.step()
+    assert tracker.entries == [["a"]]
+    assert [m["type"] for _, m in tracker.links.sent] == ["forward", "read", "probe", "probe"]
 
 
-def test_what_was_asked_over_a_broken_link_is_not_answered(office: Office) -> None:
+def test_what_was_asked_over_a_broken_link_is_not_answered() -> None:
     """Broken: a tracker that was started again gives its client the answer to another request,
     because it counts its questions from 1 like the process before it."""
-    office.lead()
-    office.forwarding.received("n2", {"type": "read", "number": 1})
-    message = {"type": "forward", "batch": 1, "left_ms": 1000, "ops": (OPEN,)}
-    office.forwarding.received("n2", message)
-    office.forwarding.received("n3", message)
-    office.forwarding.link_lost("n2")
-    office.barrier.waiting[0].answer(7)
-    for pending in office.queue.take(100_000):
-        office.queue.committed(office.queue.proposed([pending]), 8, [b"\x80"])
-    assert [(node, sent["type"]) for node, sent in office.links.sent] == [("n3", "answered")]
+    tracker = Tracker().lead()
+    tracker.receive("n2", "read", number=1)
+    tracker.receive_writes("n2", OPEN)
+    tracker.receive_writes("n3", OPEN)
+    tracker.lose_link("n2")
+    tracker.step()
+    tracker.links.sent.clear()
+    tracker.receive("n3", "probed", term=tracker.engine.raftCurrentTerm, round=1)
+    tracker.commit()
+    assert [(node, sent["type"]) for node, sent in tracker.links.sent] == [("n3", "answered")]
 
 
-def test_a_probe_of_another_term_is_not_confirmed(office: Office) -> None:
+def test_a_probe_of_another_term_is_not_confirmed() -> None:
     """Broken: a node that voted for a newer leader vouches for the older one."""
-    office.forwarding.received("n2", {"type": "probe", "term": 5, "round": 1})
-    assert office.links.sent == []
-    office.forwarding.received("n2", {"type": "probe", "term": 0, "round": 1})
-    assert office.links.sent == [("n2", {"type": "probed", "term": 0, "round": 1})]
+    tracker = Tracker()
+    tracker.receive("n2", "probe", term=5, round=1)
+    assert tracker.links.sent == []
+    tracker.receive("n2", "probe", term=0, round=1)
+    assert tracker.links.sent == [("n2", {"type": "probed", "term": 0, "round": 1})]
 
 
-def test_a_leader_that_lost_its_majority_gives_back_at_once(office: Office) -> None:
+def test_a_leader_that_lost_its_majority_gives_back_at_once() -> None:
     """Broken: a client that reaches only a cut-off leader waits two time-outs more than it must."""
-    office.lead()
-    office.forwarding.ask_term(office.links.connected, 1.0)
-    answers: list[dict[str, Any]] = []
-    office.queue.add(OPEN, office.now_s + 60, lambda reply, at: answers.append(reply))
-    office.member.engine.step_down()
-    office.forwarding.ask_leader(None, 1000)
-    assert [answer["error"] for answer in answers] == ["no_leader"]
+    tracker = Tracker().lead()
+    tracker.step()
+    tracker.write("a")
+    tracker.follow(None, same_term=True).step()
+    assert tracker.outcomes == {"a": "no_leader"}
 
 
-def test_a_leader_replaced_by_another_waits_for_it(office: Office) -> None:
+def test_a_leader_replaced_by_another_waits_for_it() -> None:
     """Broken: every election sends the clients of the old leader away."""
-    office.lead()
-    office.forwarding.ask_term(office.links.connected, 1.0)
-    answers: list[dict[str, Any]] = []
-    office.queue.add(OPEN, office.now_s + 60, lambda reply, at: answers.append(reply))
-    office.member.engine.observe_term(office.member.engine.raftCurrentTerm + 1)
-    office.forwarding.ask_leader(None, 1000)
-    assert answers == []
-    office.now_s += LEADERLESS_S
-    office.forwarding.ask_leader(None, 1000)
-    assert [answer["error"] for answer in answers] == ["no_leader"]
+    tracker = Tracker().lead()
+    tracker.step()
+    tracker.write("a")
+    tracker.follow(None).step()
+    assert tracker.outcomes == {}
+    tracker.step(LEADERLESS_S)
+    assert tracker.outcomes == {"a": "no_leader"}
 
 
 @pytest.mark.parametrize("position", range(3))
-def test_a_forwarded_renewal_overtakes_waiting_writes(office: Office, position: int) -> None:
+def test_a_forwarded_renewal_overtakes_waiting_writes(position: int) -> None:
     """Broken: under load, the leases of a follower's peers end."""
-    office.lead()
-    operations = [OPEN, OPEN]
+    tracker = Tracker().lead()
+    operations, names = [operation("b"), operation("c")], ["b", "c"]
     operations.insert(position, pack_operation(0, 0, 0, {"op": RENEW_MANY}))
-    for number, some in enumerate(([OPEN], operations, [OPEN, OPEN])):
-        message = {"type": "forward", "batch": number, "left_ms": 1000, "ops": some}
-        office.forwarding.received("n2", message)
-    assert [pending.count for pending in office.queue.take(1 << 30)] == [3, 1, 2]
+    names.insert(position, RENEW_MANY)
+    for number, some in enumerate(([operation("a")], operations, [operation("d")])):
+        tracker.receive_writes("n2", *some, batch=number)
+    tracker.step()
+    assert tracker.entries == [[*names, "a", "d"]]

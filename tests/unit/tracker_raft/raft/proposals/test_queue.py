@@ -2,288 +2,274 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import Any
+import gc
+import weakref
+from collections import Counter
+from contextlib import suppress
 
 import pytest
 from hypothesis import settings
 from hypothesis import strategies as st
-from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
+from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
+from proposals_driver import OK, Tracker, operation, replies_in
 
-from tracker_raft.errors import Busy, NoLeader, ShuttingDown, TooLarge
-from tracker_raft.protocol.entries import pack_operation
-from tracker_raft.raft.proposals.pending import NOWHERE, BatchCallback, Position, Reply
-from tracker_raft.raft.proposals.queue import ProposalQueue
+from tracker_raft.config import RaftTiming
+from tracker_raft.errors import Busy, TooLarge
+from tracker_raft.protocol import wire
+from tracker_raft.raft.proposals.pending import NOWHERE, Reply
 from tracker_raft.raft.proposals.write_log import LINES_MAX
 
 NO_LEADER = {"error": "no_leader", "message": "not me"}
 UNKNOWN = {"error": "outcome_unknown", "message": "who knows"}
 BUSY = {"error": "busy", "message": "later"}
 EXPIRED = {"error": "session_expired", "message": "gone"}
+SMALL_ENTRIES = RaftTiming(entry_bytes_max=200)
 
 
-class Answers:
-    """Takes answers by the name of their operation."""
-
-    def __init__(self) -> None:
-        self.given: list[tuple[str, Reply, Position]] = []
-
-    def sink(self, name: str) -> Any:
-        return lambda reply, at: self.given.append((name, reply, at))
-
-    def bundle(self, *names: str) -> BatchCallback:
-        """Takes the answers of a bundle, one for each of ``names``."""
-
-        def taken(replies: Sequence[Reply], index: int, positions: Sequence[int]) -> None:
-            for name, reply, place in zip(names, replies, positions, strict=True):
-                self.given.append((name, reply, (index, place)))
-
-        return taken
-
-    @property
-    def words(self) -> dict[str, str]:
-        return {name: reply.get("error", "ok") for name, reply, _ in self.given}
-
-
-@pytest.fixture
-def answers() -> Answers:
-    return Answers()
-
-
-def filled(
-    answers: Answers, *names: str, remote: bool = False, deadline_s: float = 10
-) -> ProposalQueue:
-    queue = ProposalQueue(pending_max=100, operation_bytes_max=100)
-    for name in names:
-        if remote:
-            queue.add_batch(name.encode(), 1, deadline_s, answers.bundle(name))
-        else:
-            queue.add(name.encode(), deadline_s, answers.sink(name))
-    return queue
-
-
-def packed(batch: list[Any]) -> list[bytes]:
-    return [pending.packed for pending in batch]
+def told(tracker: Tracker) -> list[str]:
+    """The error codes that other trackers were sent for their writes."""
+    return [reply["error"] for sent in tracker.sent("answered") for reply, _ in replies_in(sent)]
 
 
 # -- taking in -------------------------------------------------------------------------------------
 
 
-def test_what_is_over_a_limit_is_refused_and_not_taken_in(answers: Answers) -> None:
+def test_what_is_over_a_limit_is_refused_and_not_taken_in() -> None:
     """Broken: a tracker without a leader takes in operations until its memory is gone."""
-    queue = ProposalQueue(pending_max=2, operation_bytes_max=3)
-    with pytest.raises(TooLarge, match="4 bytes, limit 3; not run"):
-        queue.add(b"long", 1, answers.sink("long"))
-    queue.add(b"a", 1, answers.sink("a"))
-    queue.add(b"b", 1, answers.sink("b"))
+    tracker = Tracker(intake_max=2, timing=SMALL_ENTRIES)
+    with pytest.raises(TooLarge, match="121 bytes, limit 100; not run"):
+        tracker.write("x" * 99)
+    tracker.write("a", "b", deadline_s=0.1)
     with pytest.raises(Busy, match="2 operations are under way, limit 2 at"):
-        queue.add(b"c", 1, answers.sink("c"))
-    queue.expire(2)
-    assert answers.words == {"a": "no_leader", "b": "no_leader"}
-    queue.add(b"c", 3, answers.sink("c"))
-    assert len(queue.waiting) == 1, "what was answered takes no place"
+        tracker.write("c")
+    tracker.step(0.2)
+    assert tracker.outcomes == {"a": "no_leader", "b": "no_leader"}
+    assert not tracker.proposals.waiting, "what was answered takes no place"
+    tracker.write("c")
 
 
-def test_what_is_under_way_counts_wherever_it_is(answers: Answers) -> None:
+def test_what_is_under_way_counts_wherever_it_is() -> None:
     """Broken: operations in the log and at the leader have no bound, and memory is gone by them."""
-    queue = ProposalQueue(pending_max=3, operation_bytes_max=10)
-    for name in ("in the log", "forwarded", "waits"):
-        queue.add(name.encode(), 9, answers.sink(name))
-        if name == "in the log":
-            number = queue.proposed(queue.take(10))
-        elif name == "forwarded":
-            queue.forwarded(queue.take(10), "n2")
-    with pytest.raises(Busy, match="3 operations are under way, limit 3"):
-        queue.add(b"more", 9, answers.sink("more"))
-    queue.committed(number, 7, ({"ok": {}},))
-    queue.add(b"more", 9, answers.sink("more"))
+    tracker = Tracker(intake_max=2).lead()
+    for role in ("in the log", "forwarded"):
+        tracker.write(role)
+        tracker.step()
+        tracker.write("waits")
+        with pytest.raises(Busy, match="2 operations are under way, limit 2"):
+            tracker.write("more")
+        if role == "forwarded":
+            tracker.answer_forward("n2", (OK, (7, 0)))
+        else:
+            tracker.commit()
+            tracker.step()
+            tracker.commit()
+            tracker.follow("n2")
+    tracker.write("more")
 
 
-def test_clients_are_refused_before_other_trackers_and_the_trackers_own(answers: Answers) -> None:
+def test_clients_are_refused_before_other_trackers_and_the_trackers_own() -> None:
     """Broken: the leader refuses what a colleague took in, or its load ends the leases of peers."""
-    queue = ProposalQueue(pending_max=5, operation_bytes_max=10)
-    queue.admission.limit = 2
-    for name in ("a", "b"):
-        queue.add(b"x", 9, answers.sink(name))
+    tracker = Tracker(intake_max=5).lead()
+    tracker.proposals.queue.admission.limit = 2
+    tracker.write("a", "b")
     with pytest.raises(Busy):
-        queue.add(b"x", 9, answers.sink("c"))
-    queue.add_batch(b"x", 1, 9, answers.bundle("of another"))
-    queue.add(b"x", 9, answers.sink("renewals"), own=True)
-    with pytest.raises(Busy, match="4 operations are under way, limit 5"):
-        queue.add_batch(b"xx", 2, 9, answers.bundle("of another", "and one"))
-    queue.add_batch(b"x", 1, 9, answers.bundle("of another"))
-    with pytest.raises(Busy, match="5 operations are under way, limit 5"):
-        queue.add_batch(b"x", 1, 9, answers.bundle("of another"))
-    assert not answers.given
+        tracker.write("c")
+    tracker.receive_writes("n2", operation("of another"))
+    tracker.write("renewals", own=True)
+    tracker.receive_writes("n2", operation("and one"))
+    assert not tracker.answers and not told(tracker)
+    tracker.receive_writes("n2", operation("too many"))
+    ((refusal, _),) = replies_in(*tracker.sent("answered"))
+    assert refusal["message"].startswith("5 operations are under way, limit 5")
 
 
-def test_a_batch_is_as_many_as_fit_oldest_first(answers: Answers) -> None:
+def test_a_batch_is_as_many_as_fit_oldest_first() -> None:
     """Broken: an entry over the limit that is never sent, or operations that overtake."""
-    queue = filled(answers, "aaa", "bbb", "c", "ddddddddd")
-    assert packed(queue.take(6)) == [b"aaa", b"bbb"]
-    assert packed(queue.take(6)) == [b"c"]
-    assert packed(queue.take(6)) == [b"ddddddddd"], "one alone goes, whatever its size"
-    assert queue.take(6) == []
+    tracker = Tracker(timing=SMALL_ENTRIES).lead()
+    a, b = "a" * 70, "b" * 70
+    tracker.write(a, b, "c")
+    tracker.write("d", op="place")
+    tracker.step()
+    assert tracker.entries == [[a, b], ["c"], ["d"]], "one alone goes, whatever its work"
 
 
 # -- proposed --------------------------------------------------------------------------------------
 
 
-def test_committed_operations_get_their_reply_and_place(answers: Answers) -> None:
+def test_committed_operations_get_their_reply_and_place() -> None:
     """Broken: clients get each other's replies."""
-    queue = filled(answers, "a", "b")
-    number = queue.proposed(queue.take(100))
-    queue.committed(number, 7, ({"ok": 1}, {"error": "conflict"}))
-    queue.committed(number, 8, ({"ok": 3}, {"ok": 4}))
-    assert answers.given == [("a", {"ok": 1}, (7, 0)), ("b", {"error": "conflict"}, (7, 1))]
+    tracker = Tracker().lead()
+    tracker.write("a", "b")
+    tracker.step()
+    tracker.engine.unsettled *= 2
+    tracker.commit(7, {"ok": 1}, {"error": "conflict"})
+    tracker.commit(8, {"ok": 3}, {"ok": 4})
+    assert tracker.answers == [("a", wire.pack(1), (7, 0)), ("b", {"error": "conflict"}, (7, 1))]
 
 
-def test_a_discarded_entry_is_tried_again_and_is_not_in_doubt(answers: Answers) -> None:
+def test_a_discarded_entry_is_tried_again_and_is_not_in_doubt() -> None:
     """Broken: a write that certainly did not happen is reported as unknown."""
-    queue = filled(answers, "a", "b")
-    queue.discarded(queue.proposed(queue.take(100)))
-    assert len(queue.waiting) == 2
-    queue.expire(11)
-    assert answers.words == {"a": "no_leader", "b": "no_leader"}
+    tracker = Tracker().lead()
+    tracker.write("a", "b")
+    tracker.step()
+    tracker.discard()
+    tracker.step()
+    assert tracker.entries == [["a", "b"]] * 2
+    tracker.discard()
+    tracker.step(11)
+    assert tracker.outcomes == {"a": "no_leader", "b": "no_leader"}
 
 
-def test_a_lost_leadership_leaves_doubt(answers: Answers) -> None:
+def test_a_lost_leadership_leaves_doubt() -> None:
     """Broken: a write that the next leader commits is reported as not done."""
-    queue = filled(answers, "a", "b")
-    queue.proposed(queue.take(1))
-    queue.lost_leadership()
-    assert packed(queue.take(100)) == [b"a", b"b"], "in their order"
-    queue.refuse_all(ShuttingDown("stops"))
-    queue = filled(answers, "c", "d")
-    queue.proposed(queue.take(1))
-    queue.lost_leadership()
-    queue.expire(11)
-    assert answers.words == {"c": "outcome_unknown", "d": "no_leader"}
+    deposed, alone = Tracker().lead(), Tracker().lead()
+    for tracker in (deposed, alone):
+        tracker.write("a")
+        tracker.step()
+        tracker.write("b")
+    deposed.follow("n2").step()
+    assert deposed.forwarded == [("n2", ["a", "b"])], "in their order"
+    alone.follow(None).step(11)
+    assert alone.outcomes == {"a": "outcome_unknown", "b": "no_leader"}
 
 
-def test_a_session_that_expired_between_attempts_leaves_doubt(answers: Answers) -> None:
+def test_a_session_that_expired_between_attempts_leaves_doubt() -> None:
     """Broken: the client opens another session and runs again what had run already."""
-    queue = filled(answers, "again", "first")
-    queue.proposed(queue.take(5))
-    queue.lost_leadership()
-    number = queue.proposed(queue.take(100))
-    queue.committed(number, 9, (EXPIRED, EXPIRED))
-    assert answers.words == {"again": "outcome_unknown", "first": "session_expired"}
+    tracker = Tracker().lead()
+    tracker.write("again")
+    tracker.step()
+    tracker.write("first")
+    tracker.follow(None).lead().step()
+    tracker.discard()
+    tracker.commit(9, EXPIRED, EXPIRED)
+    assert tracker.outcomes == {"again": "outcome_unknown", "first": "session_expired"}
 
 
 # -- of other trackers -----------------------------------------------------------------------------
 
 
-def test_operations_of_other_trackers_go_back_to_them(answers: Answers) -> None:
+def test_operations_of_other_trackers_go_back_to_them() -> None:
     """Broken: two trackers try the same operation, or none does."""
-    queue = filled(answers, "waits", "logged", remote=True)
-    queue.refuse_remote()
-    assert answers.words == {"waits": "no_leader", "logged": "no_leader"}
-    answers.given.clear()
-    queue = filled(answers, "logged", "waits", remote=True)
-    queue.proposed(queue.take(6))
-    queue.lost_leadership()
-    assert answers.words == {"logged": "outcome_unknown", "waits": "no_leader"}
-    assert queue.take(100) == []
-    answers.given.clear()
-    queue = filled(answers, "discarded", remote=True)
-    queue.discarded(queue.proposed(queue.take(100)))
-    assert answers.words == {"discarded": "no_leader"}
+    follower, deposed, overruled = Tracker().follow("n3"), Tracker().lead(), Tracker().lead()
+    for tracker in (follower, deposed, overruled):
+        tracker.receive_writes("n2", operation("first"))
+        tracker.step()
+    assert (told(follower), follower.forwarded) == (["no_leader"], [])
+    deposed.receive_writes("n2", operation("waits"))
+    deposed.follow("n3").step()
+    assert (told(deposed), deposed.forwarded) == (["outcome_unknown", "no_leader"], [])
+    overruled.discard()
+    assert told(overruled) == ["no_leader"]
 
 
 # -- forwarded -------------------------------------------------------------------------------------
 
 
-def test_the_leaders_answers_are_handed_on(answers: Answers) -> None:
+def forwarding(*names: str) -> Tracker:
+    """A follower that has forwarded these writes to ``n2``."""
+    tracker = Tracker().follow("n2")
+    tracker.write(*names)
+    tracker.step()
+    return tracker
+
+
+def test_the_leaders_answers_are_handed_on() -> None:
     """Broken: an answer of the state machine is taken for a refusal of the leader, or reversed."""
-    queue = filled(answers, "done", "refused", "unknown")
-    number = queue.forwarded(queue.take(100), "n2")
-    replies = [({"ok": 1}, (5, 0)), ({"error": "conflict"}, (5, 1)), (UNKNOWN, (5, 2))]
-    assert queue.returned(number, replies, "n2")
-    assert answers.words == {"done": "ok", "refused": "conflict", "unknown": "outcome_unknown"}
-    assert len(queue.waiting) == 0
+    tracker = forwarding("done", "refused", "unknown")
+    tracker.answer_forward("n2", (OK, (5, 0)), ({"error": "conflict"}, (5, 1)), (UNKNOWN, (5, 2)))
+    assert tracker.outcomes == {"done": "ok", "refused": "conflict", "unknown": "outcome_unknown"}
+    assert not tracker.proposals.waiting
 
 
-def test_only_who_was_given_operations_answers_for_them(answers: Answers) -> None:
+def test_only_who_was_given_operations_answers_for_them() -> None:
     """Broken: a member answers operations that another one has."""
-    queue = filled(answers, "a")
-    number = queue.forwarded(queue.take(100), "n2")
-    assert queue.returned(number, [({"ok": 1}, (5, 0))], "n3")
-    assert answers.words == {}
-    assert queue.returned(number, [({"ok": 1}, (5, 0))], "n2")
-    assert answers.words == {"a": "ok"}
+    tracker = forwarding("a")
+    tracker.answer_forward("n3", (OK, (5, 0)))
+    assert tracker.outcomes == {}
+    tracker.answer_forward("n2", (OK, (5, 0)))
+    assert tracker.outcomes == {"a": "ok"}
 
 
-def test_what_the_leader_did_not_do_is_tried_again_in_order(answers: Answers) -> None:
+def test_no_member_answers_for_what_this_leader_has_proposed() -> None:
+    """Broken: a late answer of an earlier leader settles a write that is not committed."""
+    tracker = Tracker().lead()
+    tracker.write("a")
+    tracker.step()
+    tracker.receive("n2", "answered", batch=1, runs=[(5, (0,), (OK,))])
+    tracker.lose_link("n2")
+    assert not tracker.answers and not tracker.proposals.waiting
+
+
+def test_what_the_leader_did_not_do_is_tried_again_in_order() -> None:
     """Broken: a partly answered batch is lost, run out of order, or its doubt forgotten."""
-    queue = filled(answers, "a", "b", "c", "d", "e")
-    number = queue.forwarded(queue.take(100), "n2")
-    replies = [(NO_LEADER, NOWHERE), (UNKNOWN, NOWHERE), ({"ok": 1}, (5, 0)), (BUSY, NOWHERE)]
-    assert not queue.returned(number, replies, "n2")
-    assert answers.words == {"c": "ok"}
-    again = queue.take(100)
-    assert packed(again) == [b"a", b"b", b"d", b"e"]
-    assert [pending.unknown for pending in again] == [False, True, False, True]
-    assert queue.returned(number, [({"ok": 2}, (6, 0))], "n2"), "a second answer changes nothing"
-    assert answers.words == {"c": "ok"}
+    tracker = forwarding("a", "b", "c", "d", "e")
+    refusals = (NO_LEADER, NOWHERE), (UNKNOWN, NOWHERE), (OK, (5, 0)), (BUSY, NOWHERE)
+    tracker.answer_forward("n2", *refusals)
+    tracker.answer_forward("n2", (OK, (6, 0)))
+    assert tracker.outcomes == {"c": "ok"}, "a second answer changes nothing"
+    tracker.step(1)
+    assert tracker.forwarded[1:] == [("n2", ["a", "b", "d", "e"])]
+    tracker.answer_forward("n2", *[(NO_LEADER, NOWHERE)] * 4)
+    tracker.step(11)
+    assert [tracker.outcomes[name] for name in "abde"] == ["no_leader", "outcome_unknown"] * 2
 
 
-def test_a_lost_link_or_another_leader_brings_back_what_was_forwarded(answers: Answers) -> None:
+def test_a_lost_link_or_another_leader_brings_back_what_was_forwarded() -> None:
     """Broken: what was forwarded to a dead leader waits for its deadline."""
-    queue = filled(answers, "a", "b")
-    queue.forwarded(queue.take(1), "n2")
-    queue.forwarded(queue.take(1), "n3")
-    queue.link_lost("n4")
-    assert len(queue.waiting) == 0
-    queue.link_lost("n2")
-    assert packed(queue.take(100)) == [b"a"]
-    queue.leader_is("n3")
-    assert len(queue.waiting) == 0
-    queue.leader_is("n2")
-    (pending,) = queue.take(100)
-    assert (pending.packed, pending.unknown) == (b"b", True)
+    tracker = forwarding("a")
+    tracker.lose_link("n3")
+    tracker.step()
+    assert tracker.forwarded == [("n2", ["a"])]
+    tracker.lose_link("n2")
+    tracker.step()
+    tracker.follow("n3").step()
+    assert tracker.forwarded[1:] == [("n2", ["a"]), ("n3", ["a"])]
+    tracker.answer_forward("n3", (EXPIRED, (5, 0)))
+    assert tracker.outcomes == {"a": "outcome_unknown"}
 
 
 # -- the end ---------------------------------------------------------------------------------------
 
 
-def test_each_deadline_is_kept_by_itself(answers: Answers) -> None:
+def test_each_deadline_is_kept_by_itself() -> None:
     """Broken: a client waits behind the longer deadline of another."""
-    queue = ProposalQueue(pending_max=9, operation_bytes_max=9)
+    tracker = Tracker().lead()
     for name, deadline_s in (("late", 30.0), ("soon", 10.0), ("handed", 20.0)):
-        queue.add(name.encode(), deadline_s, answers.sink(name))
-    assert queue.next_deadline_s() == 10
-    queue.expire(10)
-    assert answers.words == {"soon": "no_leader"}
-    queue.proposed(queue.take(100))
-    queue.expire(20)
-    assert answers.words == {"soon": "no_leader", "handed": "outcome_unknown"}
-    queue.expire(40)
-    assert answers.words["late"] == "outcome_unknown"
-    assert queue.next_deadline_s() is None
+        tracker.write(name, deadline_s=deadline_s)
+    assert tracker.proposals.due_s(99, 9.999) == 10
+    tracker.step(10)
+    assert tracker.outcomes == {"soon": "no_leader"}
+    assert tracker.proposals.due_s(99, 10) == 20
+    tracker.step(20)
+    assert tracker.outcomes == {"soon": "no_leader", "handed": "outcome_unknown"}
+    tracker.step(40)
+    assert tracker.outcomes["late"] == "outcome_unknown"
+    assert tracker.proposals.due_s(99, 40) == 99
 
 
-def test_stopping_answers_all_by_what_is_known(answers: Answers) -> None:
+def test_stopping_answers_all_by_what_is_known() -> None:
     """Broken: a stopping tracker leaves clients waiting, or promises that nothing happened."""
-    queue = filled(answers, "logged", "sent...", "waits")
-    queue.proposed(queue.take(6))
-    queue.forwarded(queue.take(7), "n2")
-    queue.refuse_all(ShuttingDown("stops; not run"))
-    assert answers.words == {
-        "logged": "outcome_unknown",
-        "sent...": "outcome_unknown",
-        "waits": "shutting_down",
-    }
+    for tracker in (Tracker().lead(), Tracker().follow("n2")):
+        tracker.write("handed on")
+        tracker.step()
+        tracker.write("waits")
+        tracker.stop()
+        assert tracker.outcomes == {"handed on": "outcome_unknown", "waits": "shutting_down"}
 
 
-def test_an_answered_operation_keeps_nothing_alive(answers: Answers) -> None:
+def test_an_answered_operation_keeps_nothing_alive() -> None:
     """Broken: every answered operation stays in memory until its deadline is over."""
-    queue = filled(answers, "a" * 90)
-    (pending,) = batch = queue.take(100)
-    queue.committed(queue.proposed(batch), 4, ({"ok": 1},))
-    assert pending.packed == b""
-    pending.refuse(NoLeader("late"))
-    assert answers.words == {"a" * 90: "ok"}
+    tracker = Tracker().lead()
+
+    def done(*answer: object) -> None: ...
+
+    packed, callback = operation("a"), weakref.ref(done)
+    tracker.proposals.queue.add(packed, 10, done)
+    del done
+    tracker.step()
+    tracker.commit()
+    assert callback() is None
+    assert not [one for one in gc.get_referrers(packed) if hasattr(one, "packed")]
 
 
 # -- whatever the order ----------------------------------------------------------------------------
@@ -292,148 +278,116 @@ def test_an_answered_operation_keeps_nothing_alive(answers: Answers) -> None:
 class AnsweredOnce(RuleBasedStateMachine):
     """Everything that can become of operations, in any order; each is answered exactly once."""
 
-    NUMBERS = st.integers(1, 12)
+    NODES = st.sampled_from(["n2", "n3"])
 
     @initialize()
     def begin(self) -> None:
-        self.queue = ProposalQueue(pending_max=8, operation_bytes_max=9)
-        self.now_s = 0.0
-        self.added = 0
-        self.given: dict[int, list[Reply]] = {}
-        self.sizes: dict[int, int] = {}
+        self.tracker = Tracker(intake_max=8, timing=SMALL_ENTRIES)
+        self.own = self.batches = self.remote = 0
 
-    @rule(left_s=st.integers(1, 5), size=st.integers(1, 12))
-    def add(self, left_s: int, size: int) -> None:
-        given: list[Reply] = []
+    @rule(left_s=st.integers(1, 5), size=st.integers(1, 90))
+    def write(self, left_s: int, size: int) -> None:
+        with suppress(Busy, TooLarge):
+            self.tracker.write(str(self.own).zfill(size), deadline_s=self.tracker.now_s + left_s)
+            self.own += 1
 
-        def sink(reply: Reply, at: Position) -> None:
-            given.append(reply)
+    @rule(left_s=st.integers(1, 5), size=st.integers(1, 90), count=st.integers(1, 3))
+    def receive_writes(self, left_s: int, size: int, count: int) -> None:
+        """They come from a node whose link never breaks, so that each gets its answer."""
+        self.batches, self.remote = self.batches + 1, self.remote + count
+        ops = [operation("x" * size)] * count
+        self.tracker.links.connected = ("n2", "n3", "n4")
+        self.tracker.receive_writes("n4", *ops, batch=self.batches, left_ms=1000 * left_s)
 
-        try:
-            self.queue.add(bytes(size), self.now_s + left_s, sink)
-        except (Busy, TooLarge):
-            return
-        self.added += 1
-        self.given[self.added] = given
-
-    @rule(left_s=st.integers(1, 5), size=st.integers(1, 12), count=st.integers(1, 3))
-    def add_batch(self, left_s: int, size: int, count: int) -> None:
-        given: list[list[Reply]] = [[] for _ in range(count)]
-
-        def sink(replies: Sequence[Reply], index: int, positions: Sequence[int]) -> None:
-            for one, reply, _ in zip(given, replies, positions, strict=True):
-                one.append(reply)
-
-        try:
-            self.queue.add_batch(bytes(size), count, self.now_s + left_s, sink)
-        except (Busy, TooLarge):
-            return
-        for one in given:
-            self.added += 1
-            self.given[self.added] = one
-
-    @rule(bytes_max=st.integers(1, 20))
-    def propose(self, bytes_max: int) -> None:
-        if batch := self.queue.take(bytes_max):
-            self.sizes[self.queue.proposed(batch)] = sum(one.count for one in batch)
-
-    @rule(bytes_max=st.integers(1, 20), leader=st.sampled_from(["n2", "n3"]))
-    def forward(self, bytes_max: int, leader: str) -> None:
-        self.queue.refuse_remote()  # nobody forwards what was forwarded to it
-        if batch := self.queue.take(bytes_max):
-            self.sizes[self.queue.forwarded(batch, leader)] = len(batch)
-
-    @rule(number=NUMBERS)
-    def committed(self, number: int) -> None:
-        replies = tuple({"ok": place} for place in range(self.sizes.get(number, 0)))
-        self.queue.committed(number, number, replies)
-
-    @rule(number=NUMBERS)
-    def discarded(self, number: int) -> None:
-        self.queue.discarded(number)
+    @precondition(lambda self: self.tracker.engine.unsettled)
+    @rule(is_committed=st.booleans())
+    def settle(self, is_committed: bool) -> None:
+        self.tracker.commit() if is_committed else self.tracker.discard()
 
     @rule(
-        number=NUMBERS,
+        number=st.integers(1, 12),
         replies=st.lists(st.sampled_from([NO_LEADER, UNKNOWN, BUSY, {"ok": 1}])),
-        node=st.sampled_from(["n2", "n3"]),
+        node=NODES,
     )
-    def returned(self, number: int, replies: list[Reply], node: str) -> None:
-        placed = [(reply, (3, 0) if "ok" in reply else NOWHERE) for reply in replies]
-        self.queue.returned(number, placed, node)
+    def answered(self, number: int, replies: list[Reply], node: str) -> None:
+        runs = [(3 if "ok" in reply else 0, (0,), (reply,)) for reply in replies]
+        self.tracker.receive(node, "answered", batch=number, runs=runs)
 
-    @rule(leader=st.sampled_from([None, "n2", "n3"]))
-    def leader_is(self, leader: str | None) -> None:
-        self.queue.leader_is(leader)
-
-    @rule(node=st.sampled_from(["n2", "n3"]))
-    def link_lost(self, node: str) -> None:
-        self.queue.link_lost(node)
+    @rule(leader=st.none() | NODES)
+    def follow(self, leader: str | None) -> None:
+        self.tracker.follow(leader)
 
     @rule()
-    def lost_leadership(self) -> None:
-        self.queue.lost_leadership()
+    def lead(self) -> None:
+        self.tracker.follow(None).lead()
 
-    @rule()
-    def refuse_remote(self) -> None:
-        self.queue.refuse_remote()
+    @rule(node=NODES)
+    def lose_link(self, node: str) -> None:
+        self.tracker.lose_link(node)
 
     @rule(passed_s=st.integers(0, 3))
-    def expire(self, passed_s: int) -> None:
-        self.now_s += passed_s
-        self.queue.expire(self.now_s)
+    def step(self, passed_s: int) -> None:
+        self.tracker.step(self.tracker.now_s + passed_s)
+
+    def unanswered(self) -> tuple[int, int]:
+        """How many of this tracker's writes have no answer, and how many forwarded ones."""
+        sent = self.tracker.sent("answered")
+        remote = self.remote - sum(len(replies_in(answer)) for answer in sent)
+        return self.own - len(self.tracker.answers), remote
 
     @invariant()
     def none_is_answered_twice(self) -> None:
-        assert all(len(given) <= 1 for given in self.given.values())
-        waiting = sum(not given for given in self.given.values())
-        assert self.queue.admission.under_way == waiting, "each counts until it is answered"
-        due_s = self.queue.next_deadline_s()
-        if not all(self.given.values()):
-            assert due_s is not None, "something waits and nothing will wake it"
+        tracker = self.tracker
+        given = Counter(name for name, _, _ in tracker.answers)
+        given.update(answer["batch"] for answer in tracker.sent("answered"))
+        assert set(given.values()) <= {1}
+        assert not tracker.boundary.counts and not tracker.links.dropped
+        own, remote = self.unanswered()  # part of a forwarded batch may have its answer
+        under_way = tracker.proposals.queue.admission.under_way
+        assert own + bool(remote) <= under_way <= own + remote, "each counts until it is answered"
+        if under_way:
+            due_s = tracker.proposals.due_s(1e9, tracker.now_s)
+            assert due_s < 1e9, "something waits and nothing will wake it"
 
     def teardown(self) -> None:
-        if hasattr(self, "queue"):
-            self.queue.expire(self.now_s + 5)
-            assert all(len(given) == 1 for given in self.given.values())
-            self.queue.refuse_all(ShuttingDown("the end"))
-            assert all(len(given) == 1 for given in self.given.values())
+        if hasattr(self, "tracker"):
+            self.step(5)
+            assert self.unanswered() == (0, 0)
+            self.tracker.stop()
+            assert self.unanswered() == (0, 0)
 
 
 TestAnsweredOnce = pytest.mark.full(AnsweredOnce.TestCase)
 TestAnsweredOnce.settings = settings(max_examples=150, stateful_step_count=30, deadline=None)
 
 
-def test_a_leader_that_cannot_commit_names_the_writes(
-    answers: Answers, caplog: pytest.LogCaptureFixture
-) -> None:
+def test_a_leader_that_cannot_commit_names_the_writes(caplog: pytest.LogCaptureFixture) -> None:
     """Broken: a client is told that the outcome is unknown, and the leader says nothing of it; or
     an outage fills the disk with log lines."""
+    tracker = Tracker().lead()
     caplog.set_level("INFO")
-    queue = ProposalQueue(pending_max=1000, operation_bytes_max=10_000)
     for start in (1, 31):
-        numbers = range(start, start + 30)
-        packed = b"".join(pack_operation(7, n, 1, {"op": "remove", "name": "a"}) for n in numbers)
-        queue.add_batch(packed, len(numbers), start, answers.bundle(*map(str, numbers)))
-    queue.proposed(queue.take(10_000))
-    queue.expire(1)
+        ops = [operation("a", seq=seq) for seq in range(start, start + 30)]
+        tracker.receive_writes("n2", *ops, left_ms=1000 * start)
+    tracker.step()
+    tracker.step(1)
     said = caplog.messages
-    assert said[0] == ("request 7/1: remove was not committed by this leader within its deadline")
+    assert said[0] == "request 7/1: remove was not committed by this leader within its deadline"
     assert said[LINES_MAX:] == ["10 more writes were slow or not answered in time"]
-    queue.expire(31)
+    tracker.step(31)
     assert len(caplog.messages) == 2 * len(said)
-    assert set(answers.words.values()) == {"outcome_unknown"}
+    assert told(tracker) == ["outcome_unknown"] * 60
 
 
 def test_a_slow_answer_of_the_leader_is_logged_with_its_request(
-    answers: Answers, caplog: pytest.LogCaptureFixture
+    caplog: pytest.LogCaptureFixture,
 ) -> None:
     """Broken: nobody can tell which tracker took long; or each write is a log line."""
     caplog.set_level("INFO")
-    queue = ProposalQueue(pending_max=10, operation_bytes_max=1000)
-    for seq, since_s in [(1, 5.0), (2, 5.9)]:
-        packed = pack_operation(52, seq, 1, {"op": "remove", "name": "a"})
-        queue.add(packed, 20.0, answers.sink(str(seq)), since_s=since_s)
-    done = [({"ok": {}}, (8, 0)), ({"ok": {}}, (8, 1))]
-    queue.returned(queue.forwarded(queue.take(1000), "n2"), done, "n2", 6.0)
-    assert caplog.messages == ["request 52/1: remove took 1.000 s, answered by leader n2"]
-    assert set(answers.words.values()) == {"ok"}
+    tracker = Tracker().follow("n2")
+    tracker.write("slow", seq=1, since_s=5.0)
+    tracker.write("fast", seq=2, since_s=5.9)
+    tracker.step(6.0)
+    tracker.answer_forward("n2", (OK, (8, 0)), (OK, (8, 1)))
+    assert caplog.messages == ["request 7/1: remove took 1.000 s, answered by leader n2"]
+    assert tracker.outcomes == {"slow": "ok", "fast": "ok"}
