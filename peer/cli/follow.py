@@ -22,7 +22,7 @@ from peer.cli.options import (
 )
 from peer.cli.status_files import StatusFile, place_of
 from peer.progress import Progress
-from peer.transfer.download.latest_version import check_followed
+from peer.transfer.download.name_watch import check_followed
 from tracker_raft.cli.common import check_no_path, downloads_dir, emit_json, error_text, json_option
 from tracker_raft.cli.selection import settings_given, trackers_option
 from tracker_raft.cli.value_types import time_option

@@ -28,6 +28,7 @@ from peer.tasks.foreign import call_aside
 from peer.tasks.scope import Closing
 from peer.trackers import Trackers
 from peer.transfer.download.downloader import Cancelled, NoSource
+from peer.transfer.download.name_watch import NameWatch, Silence
 from peer.transfer.download.request import FetchRequest, Resolved
 from tracker_raft.errors import Busy, NotTrusted, P2PError
 from tracker_raft.protocol.commands import FileRecord, parse_content_hex, split_reference
@@ -111,8 +112,8 @@ def _newer(trackers: Trackers, request: FetchRequest, old: FileRecord | None) ->
         return None
     name = old.name if _is_fixed(request.name) else request.name
     with suppress(P2PError), reading_until(request.cancel, ""):
-        newest = trackers.lookup(name, deadline_s=ASK_S)
-        if newest.version > old.version and newest.content != old.content:
+        newest = NameWatch(trackers, name).successor(old, ASK_S)
+        if newest is not None and newest.version > old.version:
             return newest
     return None
 
@@ -136,7 +137,8 @@ class _Succession:
         self._outcome: Resolved | NotTrusted | None = None
         self._is_delivering = False
         self._last: Progress | None = None
-        self._alive_at_s = self._reported_at_s = time.monotonic()
+        self._reported_at_s = time.monotonic()
+        self._silence = Silence(self._reported_at_s)
 
     def watched(self) -> FetchRequest:
         """Return the request for the attempt."""
@@ -148,19 +150,16 @@ class _Succession:
     def _report(self, moment: Progress) -> None:
         if self._request.progress is not None:
             self._request.progress(moment)
-        now_s, last = time.monotonic(), self._last
-        is_waiting = moment.phase == "fetching" and not moment.reads_origin
-        if last is None or last.bytes_done != moment.bytes_done or not is_waiting:
-            self._alive_at_s = now_s
-        elif moment.silent_s is not None:  # a piece may take minutes
-            self._alive_at_s = max(self._alive_at_s, now_s - moment.silent_s)
+        now_s = time.monotonic()
+        awaits_data = moment.phase == "fetching" and not moment.reads_origin
+        self._silence.note(moment, now_s, awaits_data=awaits_data)
         self._last, self._reported_at_s = moment, now_s
         if self._silent_s() >= LOOK_S:
             self._begin(0.0)
 
     def _silent_s(self) -> float:
         """A fetch that has stopped reporting works on its files, which is no silence."""
-        return (self._reported_at_s if self._reports else time.monotonic()) - self._alive_at_s
+        return (self._reported_at_s if self._reports else time.monotonic()) - self._silence.since_s
 
     def _begin(self, first_s: float) -> None:
         # The origin of a version is a source that no tracker lists.
@@ -182,8 +181,8 @@ class _Succession:
     def _successor(self, *, has_failed: bool = False) -> Resolved | NotTrusted | None:
         """Return the version to move on to, or why it is refused. None means to stay."""
         request, content = self._request, self._record.content
-        present = self._trackers.lookup(request.name, deadline_s=ASK_S)
-        if present.content == content or not (present.origin or self._is_listed(present.content)):
+        present = NameWatch(self._trackers, request.name).successor(self._record, ASK_S)
+        if present is None or not (present.origin or self._is_listed(present.content)):
             return None
         if not has_failed:
             is_listed = self._is_listed(content)

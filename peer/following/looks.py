@@ -15,7 +15,7 @@ from peer.following.options import FollowOptions
 from peer.tasks import Cancel
 from peer.tasks.path_watch import PathWatch
 from peer.transfer.download.downloader import DownloadOptions
-from peer.transfer.download.latest_version import RETRY_S, Changes
+from peer.transfer.download.name_watch import RETRY_S, NameWatch
 from peer.transfer.download.request import FetchRequest, Resolved
 from tracker_raft.client import TrackerClient
 from tracker_raft.client.trust.decision import ANYBODY, signers_of
@@ -45,10 +45,10 @@ class Looks:
     ) -> None:
         self._resolver, self._host, self._client = fetcher.resolver, fetcher.sources.host, client
         self._options, self._stop, self._on_heard = options, stop, on_heard
-        self._deadline_s = options.deadline_s or client.config.deadline_s
+        deadline_s = options.deadline_s or client.config.deadline_s
         answered, is_strict = partial(on_heard, True), options.deadline_s is not None
-        self.changes = Changes(
-            client, options.name, self._deadline_s, stop, answered, is_strict=is_strict
+        self.watch = NameWatch(
+            client, options.name, deadline_s, stop, answered, is_strict=is_strict
         )
         self._signers = signers_of(options.signed_by)
         self._linked: FileRecord | None = None
@@ -68,7 +68,7 @@ class Looks:
         return meaning if self.linked() is None else None
 
     def _at_link(self) -> Meaning:
-        self.changes.close()
+        self.watch.close()
         found = self.resolve()
         self._on_heard(found is None or found.age_s is None)
         if (record := None if found is None else found.record) is not None:
@@ -77,13 +77,12 @@ class Looks:
 
     def _at_trackers(self, wants: Callable[[FileRecord], bool]) -> Meaning:
         name = self._options.name
-        self.changes.begin()
-        with suppress(NotFound):
-            record = self._client.lookup(name, deadline_s=self._deadline_s)
-            if wants(record):
-                record = self._resolver.verified(record, name, self._signers)
-                self._signers = after_first(self._signers)
-            return Meaning(record)
+        if (record := self.watch.look()) is not None:
+            with suppress(NotFound):
+                if wants(record):
+                    record = self._resolver.verified(record, name, self._signers)
+                    self._signers = after_first(self._signers)
+                return Meaning(record)
         if self._host.binding(name) is not None:
             with suppress(P2PError):  # the refusal ends what this host remembers of it
                 self._resolver.resolve(FetchRequest(name, DownloadOptions(), fresh=True))
@@ -112,7 +111,7 @@ class Looks:
         with ``quiet_s``, the time for which the follower has had nothing to do."""
         pause_s = min(max(quiet_s, RETRY_S), PAUSE_MAX_S)
         if self._linked is None:
-            self.changes.wait(pause_s if is_limited else None, lambda: self.linked() is not None)
+            self.watch.wait(pause_s if is_limited else None, lambda: self.linked() is not None)
         else:
             self._wait_at_link(pause_s)
 
@@ -129,7 +128,7 @@ class Looks:
 
     def close(self) -> None:
         self._link_watch.close()
-        self.changes.close()
+        self.watch.close()
 
 
 def after_first(signed_by: str | Sequence[str]) -> tuple[str, ...]:

@@ -19,7 +19,7 @@ from peer.following.replaced import ReplacedInPlace
 from peer.progress import Fetched
 from peer.tasks import Cancel
 from peer.transfer.download.downloader import Cancelled, DownloadOptions
-from peer.transfer.download.latest_version import check_followed
+from peer.transfer.download.name_watch import check_followed
 from peer.transfer.download.request import FetchRequest
 from tracker_raft.errors import LocalError
 

@@ -5,7 +5,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from contextlib import suppress
 from typing import Final
 
@@ -14,15 +14,9 @@ from peer.following.options import HasHalted
 from peer.progress import Progress
 from peer.tasks import Cancel, interrupted_by
 from peer.transfer.download.downloader import Cancelled
-from tracker_raft.client import TrackerClient
-from tracker_raft.client.calls.watch import changes_from
+from peer.transfer.download.name_watch import NameWatch, Silence
 from tracker_raft.client.transport.deadline import Deadline
-from tracker_raft.errors import (
-    Compacted,
-    NotFound,
-    P2PError,
-)
-from tracker_raft.protocol.changes import Change, Place
+from tracker_raft.errors import NotFound, P2PError
 from tracker_raft.protocol.commands import FileRecord
 from tracker_raft.support.system import real_time as time
 
@@ -38,32 +32,6 @@ CONFIRM_S: Final = 10.0
 delivered anyway."""
 
 
-class History:
-    """The changes of a followed name, each of which is read once."""
-
-    def __init__(self, client: TrackerClient, reference: str) -> None:
-        self._client, self._name = client, reference.partition("@")[0]
-        self._place: Place | None = None
-
-    def skip_to(self, place: Place | None) -> None:
-        """Leave out the changes before ``place``."""
-        if place is not None:
-            self._place = max(place, self._place or place)
-
-    def read(self, deadline: Deadline) -> Iterator[list[Change]]:
-        """Give the new changes, page by page."""
-        while self._place is not None:
-            try:
-                page, self._place = changes_from(self._client, self._name, self._place, deadline)
-            except Compacted as error:
-                is_later = (error.oldest, 0) > self._place
-                self._place = (error.oldest, 0) if is_later else None
-                continue
-            if not page:
-                return
-            yield page
-
-
 class CancelWhenSuperseded(Cancel):
     """A cancellation token that is also the progress callback of one fetch of a follower. It ends
     the fetch when the follower ends or gives up the version.
@@ -74,45 +42,39 @@ class CancelWhenSuperseded(Cancel):
 
     def __init__(
         self,
-        client: TrackerClient,
-        name: str,
+        watch: NameWatch,
         record: FileRecord | None,
         cancel: Cancel | None = None,
         progress: Callable[[Progress], object] | None = None,
         clock: Callable[[], float] = time.monotonic,
         *,
         pace: Pace,
-        history: History,
         has_halted: HasHalted,
         linked: Callable[[], FileRecord | None] = lambda: None,
     ) -> None:
         super().__init__(*([] if cancel is None else [cancel]))
-        self._client, self._name, self._record = client, name, record
+        self._watch, self._name, self._record = watch, watch.name, record
         self._progress, self._clock, self._linked = progress, clock, linked
-        self._pace, self._history, self._has_halted = pace, history, has_halted
+        self._pace, self._has_halted = pace, has_halted
         pace.begin(record)
         self.present = record
         """The version that the name stood for at the last look-up, or None if it had none."""
         self._earlier: set[bytes] | None = None
         self._is_taken_back = self._was_taken_back = False
-        self._bytes_done = 0
-        self._alive_at_s = clock()
-        self._look_at_s = self._alive_at_s + LOOK_S
+        self._silence = Silence(clock(), bytes_done=0)
+        self._look_at_s = self._silence.since_s + LOOK_S
 
     def __call__(self, moment: Progress) -> None:
         if self._progress is not None:
             self._progress(moment)
         now_s = self._clock()
-        if moment.bytes_done != self._bytes_done or moment.phase not in ("fetching", "waiting"):
-            self._bytes_done, self._alive_at_s = moment.bytes_done, now_s
-        elif moment.silent_s is not None:  # a piece may take minutes
-            self._alive_at_s = max(self._alive_at_s, now_s - moment.silent_s)
+        self._silence.note(moment, now_s, awaits_data=moment.phase in ("fetching", "waiting"))
         if now_s < self._look_at_s or self.is_set():
             return
         is_answered = self._look(ASK_S)
         self._look_at_s = self._clock() + (LOOK_S if is_answered else OUTAGE_S)
         if is_answered or self._is_taken_back:
-            self._decide(now_s - self._alive_at_s)
+            self._decide(now_s - self._silence.since_s)
 
     def confirm(self) -> None:
         """Look once more, just before the delivery. Raises :class:`Cancelled` if the version was
@@ -137,11 +99,11 @@ class CancelWhenSuperseded(Cancel):
             return True
         try:
             with interrupted_by(self):
-                present = self._client.lookup(self._name, deadline_s=deadline.rest())
-                self.present, self._is_taken_back = present, False
-                if record is not None and present.content != record.content:
+                present = self._watch.poll(deadline.rest())
+                self.present, self._is_taken_back = present, present is None
+                if record is not None and present is not None and present.content != record.content:
                     self._judge(record, present, deadline)
-        except NotFound:
+        except NotFound:  # it was removed a moment later
             self.present, self._is_taken_back = None, True
         except P2PError:
             return False
@@ -150,12 +112,12 @@ class CancelWhenSuperseded(Cancel):
     def _judge(self, record: FileRecord, present: FileRecord, deadline: Deadline) -> None:
         """Find out whether ``record`` was taken back, also if a later release has followed."""
         is_older = goes_back(record, present, ())
-        if is_older or self._has_halted(self._client, self._name, record, deadline):
+        if is_older or self._has_halted(self._watch.client, self._name, record, deadline):
             self._is_taken_back = True
             return
         if self._earlier is None:
             self._earlier = {*self._pace.delivered, *self._kept_before(record, deadline)}
-        for page in self._history.read(deadline):
+        for page in self._watch.history(deadline):
             self._was_taken_back = was_taken_back(
                 self._name, record, page, self._earlier, so_far=self._was_taken_back
             )
@@ -163,6 +125,6 @@ class CancelWhenSuperseded(Cancel):
 
     def _kept_before(self, record: FileRecord, deadline: Deadline) -> list[bytes]:
         with suppress(NotFound):
-            kept = self._client.versions(record.name, deadline_s=deadline.rest())
+            kept = self._watch.client.versions(record.name, deadline_s=deadline.rest())
             return [one.content for one in kept if one.version < record.version]
         return []

@@ -15,7 +15,7 @@ from peer.following.catching_up import Pace
 from peer.following.fetch_plan import Action, Meaning, State
 from peer.following.looks import Looks, after_first
 from peer.following.options import FollowingPeer, FollowOptions
-from peer.following.superseded import CancelWhenSuperseded, History
+from peer.following.superseded import CancelWhenSuperseded
 from peer.progress import Fetched
 from peer.tasks import Cancel
 from peer.transfer.download.downloader import DownloadOptions
@@ -50,7 +50,7 @@ class Versions:
         self._host, self._client, self._options = fetcher.sources.host, client, options
         self._fetch, self._stop, self._on_heard = fetch, stop, on_heard
         self._looks = Looks(fetcher, client, options, stop, on_heard)
-        self._state, self._pace, self._history = State(), Pace(), History(client, options.name)
+        self._state, self._pace = State(), Pace()
         self._usual = FetchRequest(
             options.name, DownloadOptions(), options.dest, link=options.link, seed=options.seed
         )
@@ -105,11 +105,10 @@ class Versions:
 
     def _get(self, meaning: Meaning) -> Iterator[Fetched | Failure]:
         options, wanted, self._served = self._options, meaning.record, None
-        self._history.skip_to(self._looks.changes.place)
+        self._looks.watch.skip_history()
         superseded = CancelWhenSuperseded(
-            *(self._client, options.name, wanted, self._stop, options.progress),
+            *(self._looks.watch, wanted, self._stop, options.progress),
             pace=self._pace,
-            history=self._history,
             has_halted=self._has_halted,
             linked=self._looks.linked,
         )

@@ -14,7 +14,7 @@ from ports import free_port
 
 from peer import Peer
 from peer.cli import group
-from peer.transfer.download.latest_version import check_followed
+from peer.transfer.download.name_watch import check_followed
 from tracker_raft import TrackerClient
 from tracker_raft.cluster import Cluster
 from tracker_raft.errors import BadRequest, Conflict

@@ -26,7 +26,7 @@ from peer.following.lasting import Lasting
 from peer.following.options import LOG, FollowingPeer, FollowOptions
 from peer.progress import Fetched
 from peer.tasks import Cancel
-from peer.transfer.download.latest_version import RETRY_S
+from peer.transfer.download.name_watch import RETRY_S
 from tracker_raft.client.transport.outages import NO_ANSWER, Trouble
 from tracker_raft.errors import BadRequest, P2PError
 from tracker_raft.protocol.commands import FileRecord

@@ -19,7 +19,8 @@ through a :class:`.interfaces.PieceSource` or a :class:`.downloader.FallbackSour
 * :mod:`.equal_pieces` requests one of several equal pieces, and copies it.
 * :mod:`.partial_service` serves the pieces that have arrived to other peers.
 * :mod:`.arriving` lets a program read a file while it arrives.
-* :mod:`.latest_version` follows a name from version to version.
+* :mod:`.name_watch` notices that a name means another version. :mod:`.latest_version` keeps a
+  released iterator working on top of it.
 * :mod:`.time_limits` divides one timeout among the steps of a fetch.
 * :mod:`.task` says what a connection needs of its download, and :mod:`.interfaces` what a download
   needs of the trackers and the seeder.

@@ -1,94 +1,27 @@
 """Follows a name: reports its present version, and each one that replaces it.
 
-A notification from the trackers only triggers a lookup, so versions that were replaced during a
-long fetch are skipped, and a missed notification does no harm.
+The library no longer uses this module, but :mod:`.name_watch`. It stays because earlier releases
+documented it.
 """
 
 from __future__ import annotations
 
 import threading
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, closing
+from contextlib import closing
 from dataclasses import replace
 
 from peer.tasks import Cancel
 from peer.tasks.foreign import cancelled_by
-from tracker_raft.client import TrackerClient, Watch
-from tracker_raft.client.calls.watch import QUIET_WAIT_S, relax_deadline
-from tracker_raft.errors import BadRequest, Compacted, NotFound
+from peer.transfer.download.name_watch import LOOK_S, RETRY_S, NameWatch, check_followed
+from tracker_raft.client import TrackerClient
+from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.changes import Place
-from tracker_raft.protocol.commands import FileRecord, split_reference
-from tracker_raft.support.system import real_time as time
+from tracker_raft.protocol.commands import FileRecord
 
-LOOK_S = 300.0
-"""The watch begins again at this interval, because its place means nothing after a restore."""
-RETRY_S = 5.0
-"""A version that was not fetched is reported again after this time, or at the next change."""
+__all__ = ["LOOK_S", "RETRY_S", "Changes", "Follow", "check_followed"]
 
-
-def check_followed(text: object) -> str:
-    """Check a name or ``name@tag``, which can change its version. Raises :class:`BadRequest`."""
-    name, wanted = split_reference(text)
-    if isinstance(wanted, int):
-        raise BadRequest(
-            f"{name}@v{wanted} never changes; fetch it instead, with 'p2p-cluster get'"
-        )
-    return name if wanted is None else f"{name}@{wanted}"
-
-
-class Changes:
-    """Waits until a name may have changed. ``on_answer`` is called when a watch has begun, so the
-    trackers answer. Without ``is_strict``, the deadline serves only to notice an outage."""
-
-    def __init__(
-        self,
-        client: TrackerClient,
-        name: str,
-        deadline_s: float | None,
-        cancel: Cancel,
-        on_answer: Callable[[], object],
-        *,
-        is_strict: bool = True,
-    ) -> None:
-        self._client, self._bare = client, split_reference(name)[0]
-        self._deadline_s, self._is_strict = deadline_s, is_strict
-        self._cancel, self._on_answer = cancel, on_answer
-        self._watch: Watch | None = None
-        self._ends, self._ends_at_s = ExitStack(), 0.0
-        self.place: Place | None = None
-        """The position in the trackers' log at the last :meth:`begin`."""
-
-    def begin(self) -> None:
-        """Call this before each look-up of the name, so that no later change is missed."""
-        if self._watch is None or time.monotonic() >= self._ends_at_s:
-            self.close()
-            watch = self._client.watch(self._bare, deadline_s=self._deadline_s)
-            self._ends.enter_context(watch)
-            if not self._is_strict:
-                relax_deadline(watch)
-            self._ends.enter_context(self._cancel.waking(watch.close))
-            self._watch, self._ends_at_s = watch, time.monotonic() + LOOK_S
-            self._on_answer()
-        self.place = self._watch.place
-
-    def wait(self, most_s: float | None, until: Callable[[], bool] = lambda: False) -> None:
-        """Wait for a change, for ``most_s`` at most."""
-        assert self._watch is not None
-        limit_s = self._ends_at_s if most_s is None else time.monotonic() + most_s
-        try:
-            while not self._cancel.is_set() and not until():
-                if (left_s := limit_s - time.monotonic()) <= 0:
-                    return
-                self._watch.idle_s = min(left_s, QUIET_WAIT_S)
-                change = next(self._watch, None)  # other names may keep the watch busy
-                if change is not None and change.file.name == self._bare:
-                    return
-        except Compacted:  # the history is gone after a long fetch
-            self.close()
-
-    def close(self) -> None:
-        self._watch = None
-        self._ends.close()
+Changes = NameWatch
 
 
 class Follow:
@@ -98,8 +31,6 @@ class Follow:
     It waits while the name does not exist, or its version is the last one :meth:`fetched`. Raises
     :class:`~tracker_raft.errors.Unavailable` when no tracker answered for ``deadline_s`` seconds,
     and :class:`BadRequest` for an invalid name.
-
-    The library no longer uses this class. It stays because earlier releases documented its module.
     """
 
     def __init__(
@@ -163,22 +94,20 @@ class Follow:
         followed = self._client, self.name, self._deadline_s
         with (
             cancelled_by(self._cancel) as cancel,
-            closing(Changes(*followed, cancel, self._on_answer)) as changes,
+            closing(NameWatch(*followed, cancel, self._on_answer)) as watch,
         ):
             while not self._cancel.is_set():
-                changes.begin()
-                self.place = changes.place
-                yield from self._wanted()
+                present = watch.look()
+                self.place = watch.place
+                yield from self._wanted(present)
                 self._notify_wait()
                 is_again, self._again = self._again, False
                 if not is_again:
                     is_limited = self._missed or (polls and self._seen is None)
-                    changes.wait(self._retry_s if is_limited else None)
+                    watch.wait(self._retry_s if is_limited else None)
 
-    def _wanted(self) -> Iterator[FileRecord | None]:
-        try:
-            record = self._client.lookup(self.name, deadline_s=self._deadline_s)
-        except NotFound:
+    def _wanted(self, record: FileRecord | None) -> Iterator[FileRecord | None]:
+        if record is None:
             self._seen, self._missed = None, False
             yield None
             return

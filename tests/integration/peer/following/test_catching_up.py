@@ -10,8 +10,9 @@ from peer.fleet.agent_socket import events
 from peer.fleet.fetching.bad_releases import has_halted
 from peer.following import superseded
 from peer.following.catching_up import Pace
-from peer.following.superseded import LOOK_S, CancelWhenSuperseded, History
+from peer.following.superseded import LOOK_S, CancelWhenSuperseded
 from peer.tasks import Cancel
+from peer.transfer.download.name_watch import NameWatch
 from tracker_raft import Cluster, ContentId, FileRecord, TrackerClient, Unavailable
 from tracker_raft.client import Release
 from tracker_raft.fleet.protocol.releases import ReleaseState
@@ -41,9 +42,9 @@ class Follower:
         return {"n": self.history}
 
     def begin(self, cancel=None):
-        options = {"clock": lambda: self.now_s, "pace": self.pace, "history": History(self, "n")}
+        options = {"clock": lambda: self.now_s, "pace": self.pace}
         return CancelWhenSuperseded(
-            self, "n", record(self.version), cancel, has_halted=has_halted, **options
+            NameWatch(self, "n"), record(self.version), cancel, has_halted=has_halted, **options
         )
 
     def train(self, seconds, fetch_s, bytes_every_s=1, peers=1):

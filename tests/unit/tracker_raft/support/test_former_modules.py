@@ -19,10 +19,10 @@ def test_a_former_module_is_its_successor(former, successor):
 
 def test_a_module_inside_is_loaded_once():
     from peer.download.downloader import Download
-    from peer.download.latest_version import check_followed
+    from peer.download.latest_version import Follow
 
     assert Download is peer.Download
-    assert check_followed.__module__ == "peer.transfer.download.latest_version"
+    assert Follow.__module__ == "peer.transfer.download.latest_version"
 
 
 def test_a_module_that_moved_twice_is_found():
