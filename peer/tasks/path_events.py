@@ -10,7 +10,7 @@ import os
 import select
 import socket
 import threading
-from collections.abc import Callable, Hashable
+from collections.abc import Callable, Hashable, Iterator
 from contextlib import ExitStack, suppress
 from itertools import islice
 from typing import Final, NamedTuple
@@ -28,6 +28,9 @@ EVENTS_MAX: Final = 20_000
 """The most events of one read, so that it ends beside a writer that never does."""
 MOUNTS: Final = "/proc/self/mountinfo"
 _ENDS_WATCH: Final = inotify.IGNORED | inotify.UNMOUNT
+_ENDS_WRITING: Final = inotify.CLOSE_WRITE | inotify.DELETE | inotify.MOVED_FROM | inotify.MOVED_TO
+OVERFLOWED: Final = object()
+"""Each listener receives this, beside None, if the kernel has dropped events."""
 
 
 class Interest(NamedTuple):
@@ -39,6 +42,17 @@ class Interest(NamedTuple):
     and every entry."""
     key: Hashable
     """The value that the listener receives. None means that anything may have changed."""
+    hears_writes: bool = False
+    """Whether the listener also receives a :class:`Write` for each entry that was written."""
+
+
+class Write(NamedTuple):
+    """The last news of an entry in the directory of the interest ``key``."""
+
+    key: Hashable
+    name: bytes
+    is_open: bool
+    """False if it was closed, removed or replaced after the last write."""
 
 
 Listener = Callable[[set[Hashable]], object]
@@ -130,18 +144,40 @@ class PathEvents:
             return {listener: {None} for listener in self._watches}
 
     def _read(self, *, has_remounted: bool) -> dict[Listener, set[Hashable]]:
-        met: dict[Listener, set[Hashable]] = {}
         with self._lock:
             events = [*islice(self.queue.events(), EVENTS_MAX)]
             is_cut = len(events) == EVENTS_MAX
-            if has_remounted or is_cut or any(mask & inotify.OVERFLOW for _, mask, _ in events):
-                return self._all_changed()
-            for watch, mask, name in set(events):
-                for listener, interests in self._interests.get(watch, {}).items():
-                    for one in interests:
-                        if mask & _ENDS_WATCH or (mask & one.mask and one.name in (None, name)):
-                            met.setdefault(listener, set()).add(one.key)
+            has_overflowed = any(mask & inotify.OVERFLOW for _, mask, _ in events)
+            may_have_missed = has_remounted or is_cut or has_overflowed
+            met = self._all_changed() if may_have_missed else self._met(events)
+            for listener, write in self._writes(events):
+                met.setdefault(listener, set()).add(write)
+            if has_overflowed:
+                for keys in met.values():
+                    keys.add(OVERFLOWED)
         return met
+
+    def _met(self, events: list[tuple[int, int, bytes]]) -> dict[Listener, set[Hashable]]:
+        met: dict[Listener, set[Hashable]] = {}
+        for watch, mask, name in set(events):
+            for listener, interests in self._interests.get(watch, {}).items():
+                for one in interests:
+                    if mask & _ENDS_WATCH or (mask & one.mask and one.name in (None, name)):
+                        met.setdefault(listener, set()).add(one.key)
+        return met
+
+    def _writes(self, events: list[tuple[int, int, bytes]]) -> Iterator[tuple[Listener, Write]]:
+        last: dict[tuple[int, bytes], bool] = {}
+        for watch, mask, name in events:
+            if mask & inotify.OVERFLOW:
+                last.clear()
+            elif mask & (inotify.MODIFY | _ENDS_WRITING):
+                last[watch, name] = bool(mask & inotify.MODIFY)
+        for (watch, name), is_open in last.items():
+            for listener, interests in self._interests.get(watch, {}).items():
+                for one in interests:
+                    if one.hears_writes:
+                        yield listener, Write(one.key, name, is_open)
 
 
 _lock = threading.RLock()

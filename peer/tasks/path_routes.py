@@ -50,6 +50,11 @@ class Routes:
             if inside:
                 self._add(real, Interest(_ANY_CHANGE, None, key))
 
+    def watch_directory(self, path: bytes, key: Hashable) -> None:
+        """Report ``key`` and the writes when the directory at ``path`` or an entry of it changes.
+        This watches nothing on the way, and accepts any file system."""
+        self._add(path + b"/", Interest(_ANY_CHANGE, None, key, hears_writes=True))  # follows links
+
     def _resolve(self, path: bytes, key: Hashable, links: int) -> tuple[bytes, bool] | None:
         """Return the real path and whether it is a directory, or None if it is missing."""
         above, name = os.path.split(path.rstrip(b"/") or b"/")

@@ -25,6 +25,8 @@ Rules
   :data:`SAFETY_S`.
 * Reads cause no event, but this process's own writes do. So a step with nothing to do must write
   nothing to what it covers, and must not open it for writing.
+* A caller that walks a tree anyway may use :meth:`PathWatch.cover_directories` instead. That
+  promises less, but also works on NFS and FUSE, and knows which files are still being written.
 
 All watches of a process share one descriptor and one thread (:mod:`peer.tasks.path_events`).
 """
@@ -34,12 +36,12 @@ from __future__ import annotations
 import math
 import os
 import threading
-from collections.abc import Callable, Hashable, Iterable
+from collections.abc import Callable, Collection, Hashable, Iterable
 from pathlib import Path
 from typing import Final, Self
 
 from peer.tasks import path_events
-from peer.tasks.path_events import PathEvents
+from peer.tasks.path_events import OVERFLOWED, PathEvents, Write
 from peer.tasks.path_routes import Routes
 from tracker_raft.support.system import real_time as time
 
@@ -60,6 +62,9 @@ class PathWatch:
         self._renew_at_s = -math.inf
         self._has_heard = self._sees = self._is_closed = False
         self._changed: set[Hashable] = set()
+        self._new_writes: set[str] = set()
+        self._told_writes: set[str] = set()
+        """The open files that :meth:`being_written` has returned already."""
         self._lock = threading.RLock()
 
     @property
@@ -79,8 +84,7 @@ class PathWatch:
         and entries do not count. Symbolic links are followed, and watched too.
         """
         wanted, now_s = (frozenset(paths), frozenset(places)), time.monotonic()
-        if self._events is not None and not path_events.is_shared(self._events):  # after a fork
-            self._events, self._covered, self._lock = None, None, threading.RLock()
+        self._forget_parent()
         if wanted != self._covered or self._has_heard or now_s >= self._renew_at_s:
             self._covered, self._has_heard = wanted, False
             self._sees = self._watch(*wanted)
@@ -95,6 +99,39 @@ class PathWatch:
         paths, places = self._covered or ((), ())
         return {one for one in (*paths, *places) if one in changed or None in changed}
 
+    def cover_directories(self, directories: Collection[str]) -> bool:
+        """Watch the entries of these directories and nothing else, and return whether the system
+        watches them all. This raises nothing.
+
+        Unlike :meth:`cover`, it takes one watch for each, and follows the inode. So it misses a
+        replaced directory above, and what other machines write to a network volume. The caller must
+        look now and then, and call this again each time.
+        """
+        self._forget_parent()
+        self._covered, self._sees = None, False
+        if (events := self._join(directories)) is None:
+            return False
+        routes, watches_all = Routes(events, self._hear), True
+        for path in directories:
+            try:
+                routes.watch_directory(os.fsencode(path), path)
+            except OSError:
+                watches_all = False
+        events.keep(self._hear, routes.added)
+        return watches_all
+
+    def being_written(self) -> set[str]:
+        """Return the files in those directories that were written to, and not closed since."""
+        with self._lock:
+            self._told_writes |= self._new_writes
+            self._new_writes.clear()
+            return self._told_writes.copy()
+
+    def forget_writes(self) -> None:
+        """Forget the files that :meth:`being_written` has returned, but no write since then."""
+        with self._lock:
+            self._told_writes.clear()
+
     def close(self) -> None:
         """Stop watching. The watch is blind from now on. A second call does nothing."""
         with self._lock:
@@ -102,13 +139,21 @@ class PathWatch:
         if events is not None:
             path_events.leave(events, self._hear)
 
-    def _watch(self, paths: Iterable[str | Path], places: Iterable[str | Path]) -> bool:
+    def _forget_parent(self) -> None:
+        if self._events is not None and not path_events.is_shared(self._events):  # after a fork
+            self._events, self._covered, self._lock = None, None, threading.RLock()
+
+    def _join(self, paths: Iterable[str | Path]) -> PathEvents | None:
+        """Return the queue if there can be one, and forget the changes of all other paths."""
         with self._lock:
             if self._events is None and not self._is_closed:
                 self._events = path_events.join(self._hear)
-            if (events := self._events) is None:
-                return False
-            self._changed.intersection_update({None, *paths, *places})
+            self._changed.intersection_update({None, *paths})
+            return self._events
+
+    def _watch(self, paths: Iterable[str | Path], places: Iterable[str | Path]) -> bool:
+        if (events := self._join([*paths, *places])) is None:
+            return False
         routes, sees = Routes(events, self._hear), True
         for inside, group in ((True, paths), (False, places)):
             for path in group:
@@ -121,9 +166,24 @@ class PathWatch:
 
     def _hear(self, keys: set[Hashable]) -> None:
         with self._lock:
-            self._changed |= keys
+            if OVERFLOWED in keys:
+                self._new_writes.clear()
+                self._told_writes.clear()
+            for key in keys:
+                if isinstance(key, Write):
+                    self._note(key)
+                else:
+                    self._changed.add(key)
             self._has_heard = True
         self._wake()
+
+    def _note(self, write: Write) -> None:
+        path = f"{str(write.key).rstrip('/')}/{os.fsdecode(write.name)}"
+        if write.is_open:
+            self._new_writes.add(path)
+        else:
+            self._new_writes.discard(path)
+            self._told_writes.discard(path)
 
     def __enter__(self) -> Self:
         return self

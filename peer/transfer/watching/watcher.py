@@ -9,6 +9,7 @@ from __future__ import annotations
 import logging
 import math
 import os
+import threading
 from collections.abc import Callable, Mapping
 from contextlib import closing, suppress
 from pathlib import Path
@@ -20,6 +21,7 @@ from peer.files.changes import was_written_to
 from peer.files.listing import Listing, list_path, walk, warnings_of
 from peer.files.selection import Selection
 from peer.support.boundary import BOUNDARY
+from peer.tasks import PathWatch
 from peer.transfer.announce.publishing import Shared, publish_one
 from peer.transfer.announce.service import SharingService, Withdrawn
 from peer.transfer.watching.own_name import NameLost, NotWatchable, OwnName, require_free
@@ -29,7 +31,6 @@ from tracker_raft.protocol.commands import FileRecord, check_new_name
 from tracker_raft.support.backoff import backoff_s
 from tracker_raft.support.output.last_resort import always_heard
 from tracker_raft.support.system import real_time as time
-from tracker_raft.support.system.directory_watch import DirectoryWatch
 
 if TYPE_CHECKING:
     from tracker_raft.client import TrackerClient
@@ -96,6 +97,7 @@ class Watcher:
         self._listing_s = 0.0
         self._failures = 0
         self._warning = ""
+        self._woken = threading.Event()
 
     def start(
         self,
@@ -124,9 +126,9 @@ class Watcher:
                 f"{error}; nothing was shared. Try again when the edit is over. If that file "
                 f"always changes, exclude it"
             ) from error
-        self._events, self._scope = DirectoryWatch(), self._service.child_scope()
+        self._events, self._scope = PathWatch(self._woken.set), self._service.child_scope()
         try:
-            self._is_notified = self._events.watch(_directories(listing))
+            self._is_notified = self._events.cover_directories(_directories(listing))
             record = publish_one(
                 *(self._client, self._service, self._name, scanned),
                 replace=replace,
@@ -178,7 +180,7 @@ class Watcher:
     def _run(self) -> None:
         cancel = self._scope.cancel
         try:
-            with closing(self._events), cancel.waking(self._events.wake):
+            with closing(self._events), cancel.waking(self._woken.set):
                 self._watch()
         except (NameLost, Forbidden) as error:
             if not cancel.is_set():
@@ -196,9 +198,9 @@ class Watcher:
             if time.monotonic() >= name_s:
                 self._guarded(self._check_name)
                 name_s = time.monotonic() + NAME_S
-            if self._events.wait(min(look_s, name_s) - time.monotonic()):
+            if self._woken.wait(max(min(look_s, name_s) - time.monotonic(), 0.0)):
                 cancel.wait(self._pause_s(AFTER_EVENT))
-                self._events.wait(0)
+                self._woken.clear()
                 look_s = -math.inf
 
     def _guarded(self, step: Callable[[], float]) -> float:
@@ -223,12 +225,13 @@ class Watcher:
         settling = self._settling
         newest = self._own.record.content  # a write of unknown outcome may have changed it
         is_served = newest == self._settled and self._service.holds(newest, self)
+        open_files = self._events.being_written()
         try:
             listing = self._list()
         except P2PError as error:
             self._warn(settling.unreadable(str(error), time.monotonic()))
             return self._pause_s(UNNOTIFIED)
-        state, written = State.of(listing), _being_written(listing, self._events.being_written)
+        state, written = State.of(listing), _being_written(listing, open_files)
         step = settling.seen(state, written, time.monotonic(), is_served=is_served)
         self._warn(step.warning)
         if step.wait_s == 0:
@@ -240,7 +243,7 @@ class Watcher:
         began_s = time.monotonic()
         try:
             listing = walk(*self._walked)
-            self._is_notified = self._events.watch(_directories(listing))
+            self._is_notified = self._events.cover_directories(_directories(listing))
         finally:  # one stall, as of a sleeping laptop, must not slow the next looks much
             took_s = time.monotonic() - began_s
             self._listing_s = min(took_s, 2 * self._listing_s + 0.1)
@@ -267,7 +270,7 @@ class Watcher:
         self._own.publish(content)
         self._settling.done(state)
         self._settled = content.id
-        self._events.being_written.clear()
+        self._events.forget_writes()
         if self._warning and self._own.record is self._shared.record:  # no version says so
             _log.warning("%s is served again, as %s", self._walked[0], self._own.record.versioned)
         self._hashed, self._failures, self._warning = None, 0, ""
@@ -292,7 +295,7 @@ class Watcher:
         return max(rule[0], rule[1] * self._listing_s)
 
     def _wake(self, reason: str) -> None:
-        self._events.wake()
+        self._woken.set()
 
     def _warn(self, text: str, error: P2PError | None = None) -> None:
         """Log each kind of trouble once, until the next version is published."""

@@ -19,7 +19,7 @@
 * :mod:`port_range`: the ports that a cluster on this machine may choose
 * :mod:`this_machine`: its name, and what tells one start of it from the next
 * :mod:`process_start`: when a process started; :mod:`write_watch`: notices writes to a file
-* :mod:`directory_watch`: waits for changes in directories; :mod:`inotify`: the calls of both
+* :mod:`inotify`: the calls with which that and ``peer.tasks.PathWatch`` watch files
 * :mod:`syscalls`: system calls that may be missing, with fallbacks
 * :mod:`durable`: sync a directory; :mod:`tasks`: background tasks that are restarted
 

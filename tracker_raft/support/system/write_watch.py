@@ -1,4 +1,9 @@
-"""Reports open files that were also opened for writing elsewhere, and closed there (inotify)."""
+"""Reports open files that were also opened for writing elsewhere, and closed there (inotify).
+
+A fetch trusts a file without reading it again if nothing was reported. So it must have every event
+before it closes the file, and reads a queue of its own. A ``PathWatch`` only wakes a loop, a moment
+later and from another thread, and it watches paths instead of open files.
+"""
 
 from __future__ import annotations
 

@@ -37,7 +37,9 @@ class Watched:
 
 
 @pytest.fixture
-def watched(tmp_path):
+def watched(tmp_path, monkeypatch):
+    # Other tests mount volumes, and each mount on this machine counts as a change of every path.
+    monkeypatch.setattr(path_events, "MOUNTS", os.devnull)
     (tmp_path / "marks").mkdir()
     one = Watched(tmp_path / "marks")
     yield one
@@ -214,3 +216,42 @@ def test_a_failed_read_counts_as_a_change_of_everything_and_watching_goes_on(
     watched.changes()
     replace(file)
     assert watched.changes()
+
+
+def test_a_watch_knows_the_files_that_are_still_being_written(watched, file, tmp_path, monkeypatch):
+    monkeypatch.setattr(inotify.Inotify, "sees_all", lambda _, path: b"/a/b" not in path)
+    (link := tmp_path / "link").symlink_to(file.parent)
+    watch, path = watched.watch, str(link / "file")
+    assert watch.cover_directories([str(link)])
+    watched.changes()
+    assert not watched.woken.is_set()
+    with file.open("wb", buffering=0) as writer:
+        writer.write(b"half")
+        watched.changes()
+        assert watched.woken.is_set() and watch.being_written() == {path}
+        watch.forget_writes()
+        assert not watch.being_written()
+        writer.write(b"more")
+        watched.changes()
+        watch.forget_writes()
+        assert watch.being_written() == {path}
+    watched.changes()
+    assert not watch.being_written()
+
+
+def test_a_directory_that_cannot_be_watched_leaves_the_others_watched(watched, file):
+    assert not watched.watch.cover_directories([str(file.with_name("missing")), str(file.parent)])
+    file.write_text("2")
+    assert watched.woken.wait(PATIENCE_S)
+
+
+def test_an_overflow_ends_what_a_watch_knows_of_writes(watched, file, monkeypatch):
+    watched.watch.cover_directories([str(file.parent)])
+    with file.open("wb", buffering=0) as writer:
+        writer.write(b"half")
+        watched.changes()
+        assert watched.watch.being_written()
+        events, lost = inotify.Inotify.events, [(-1, inotify.OVERFLOW, b"")]
+        monkeypatch.setattr(inotify.Inotify, "events", lambda queue: [*events(queue), *lost])
+        watched.changes()
+        assert not watched.watch.being_written()

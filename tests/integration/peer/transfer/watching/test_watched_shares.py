@@ -12,7 +12,6 @@ from waiting import LIMIT_S, wait_until
 import peer
 from peer.transfer.watching import own_name, settling, watcher
 from tracker_raft import BadRequest, Conflict, OutcomeUnknown, TrackerClient
-from tracker_raft.support.system.directory_watch import DirectoryWatch
 from tracker_raft.support.system.inotify import Inotify
 from tracker_raft.testing import kill, placeholder
 
@@ -250,12 +249,20 @@ def test_a_plain_share_says_whether_it_serves(ann, docs):
     wait_until(lambda: not second.is_serving, "the withdrawal")
 
 
-def test_a_watch_knows_the_files_that_are_still_being_written(tmp_path):
-    watch = DirectoryWatch()
-    assert watch.watch([str(tmp_path)]) and not watch.wait(0)
-    with open(tmp_path / "a", "wb", buffering=0) as file:
-        file.write(b"half")
-        assert watch.wait(LIMIT_S) and watch.being_written == {os.fspath(tmp_path / "a")}
-    assert watch.wait(LIMIT_S) and not watch.being_written
-    assert not watch.watch([str(tmp_path / "missing")])
-    watch.close()
+def test_a_file_that_is_still_open_is_published_only_after_it_was_closed(ann, docs, monkeypatch):
+    monkeypatch.setattr(settling, "WHILE_OPEN_S", NEVER)
+    waits, seen = [], settling.Settling.seen
+
+    def noted(*arguments, **named):
+        waits.append((step := seen(*arguments, **named)).wait_s)
+        return step
+
+    monkeypatch.setattr(settling.Settling, "seen", noted)
+    with open(docs / "sub/report", "ab", buffering=0) as file:
+        shared = ann.share(docs, watch=True)
+        monkeypatch.setattr(settling, "QUIET_S", NEVER / 10)
+        file.write(b" and a half")
+        wait_until(lambda: any(NEVER / 2 < one <= NEVER for one in waits), "the longest wait")
+        monkeypatch.setattr(settling, "QUIET_S", 0.05)
+        assert shared.version == 1
+    wait_until(lambda: shared.version == 2, "the new version")
