@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from tracker_raft.client.tracker_client import TrackerClient
-from tracker_raft.fleet.client.calls.waiting import rollout_polls
+from tracker_raft.fleet.client.waiting import rollout_polls
 from tracker_raft.support.async_wrappers import (
     Wrapper,
     arguments_of,

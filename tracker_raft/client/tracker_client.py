@@ -72,7 +72,7 @@ from tracker_raft.fleet.client.calls.releases import ReleaseCalls
 from tracker_raft.fleet.client.calls.staging import PushSigner, StagingCalls
 from tracker_raft.fleet.client.calls.steering import SteeringCalls
 from tracker_raft.fleet.client.calls.turns import TurnCalls
-from tracker_raft.fleet.client.calls.waiting import WaitingCalls
+from tracker_raft.fleet.client.waiting import WaitingCalls
 from tracker_raft.identity.credentials import Credentials
 from tracker_raft.identity.tickets import Tickets
 from tracker_raft.origins.client import OriginCalls

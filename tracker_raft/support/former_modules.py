@@ -64,7 +64,7 @@ SUCCESSORS: Final = {
         into="tracker_raft.fleet.client",
     ),
     **_moved(
-        "copies placements releases staging steering turns waiting",
+        "copies placements releases staging steering turns",
         out_of="tracker_raft.client.calls",
         into="tracker_raft.fleet.client.calls",
     ),
@@ -118,6 +118,7 @@ SUCCESSORS: Final = {
     "tracker_raft.admin.shared_layers": "tracker_raft.origins.shared_layers",
     "tracker_raft.client.calls.omitted": "tracker_raft.client.calls.arguments",
     "tracker_raft.client.calls.origins": "tracker_raft.origins.client",
+    "tracker_raft.client.calls.waiting": "tracker_raft.fleet.client.waiting",
     "tracker_raft.machine.handlers.origins": "tracker_raft.origins.machine.handlers",
     "tracker_raft.machine.names.listings": "tracker_raft.origins.machine.listings",
     "tracker_raft.machine.names.origins": "tracker_raft.origins.machine.table",

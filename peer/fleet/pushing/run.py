@@ -78,8 +78,8 @@ from tracker_raft.errors import (
 )
 from tracker_raft.fleet.client.absences import lost_servers
 from tracker_raft.fleet.client.calls.copies import COPIES_FEATURE, VersionCopies
-from tracker_raft.fleet.client.calls.waiting import OUTAGE_S, Waiter, is_unreachable, note_outage
 from tracker_raft.fleet.client.rollout_wait import RolloutFailed, WaitFailure
+from tracker_raft.fleet.client.waiting import OUTAGE_S, Waiter, is_unreachable, note_outage
 from tracker_raft.fleet.protocol.placements import RolloutState
 from tracker_raft.protocol.commands import VERSIONS_KEPT_MAX, FileRecord, NewFile, Tag
 from tracker_raft.protocol.wide_tags import check_tags_allowed

@@ -72,7 +72,7 @@ from tracker_raft.errors import (
     NotTrusted,
     P2PError,
 )
-from tracker_raft.fleet.client.calls.waiting import Waiter
+from tracker_raft.fleet.client.waiting import Waiter
 from tracker_raft.origins.protocol.image_names import names_a_registry
 from tracker_raft.origins.protocol.operations import READERS, check_new_url
 from tracker_raft.protocol.commands import FileRecord, NewFile

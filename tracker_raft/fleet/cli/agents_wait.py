@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable
 
 from tracker_raft.client import AgentRecord
 from tracker_raft.errors import P2PError, TooFewHosts, Unavailable
-from tracker_raft.fleet.client.calls.waiting import OUTAGE_S
+from tracker_raft.fleet.client.waiting import OUTAGE_S
 from tracker_raft.fleet.protocol.agents import AgentState
 from tracker_raft.support.output.printing import echo
 from tracker_raft.support.output.units import duration, first_few

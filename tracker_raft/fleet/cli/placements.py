@@ -19,7 +19,7 @@ from tracker_raft.client.features import is_too_old
 from tracker_raft.client.references import reference_meant
 from tracker_raft.errors import BadRequest, NotFound, Unsupported
 from tracker_raft.fleet.cli.agents_wait import wait_for_agents
-from tracker_raft.fleet.client.calls.waiting import is_unreachable
+from tracker_raft.fleet.client.waiting import is_unreachable
 from tracker_raft.fleet.protocol.agents import HOST_LABEL, LABELS_MAX, AgentState, join_labels
 from tracker_raft.fleet.protocol.placements import COPIES_MAX, SOAK_MAX_MS, TTL_MAX_MS, TTL_MIN_MS
 from tracker_raft.fleet.protocol.turns import parse_at_once

@@ -22,11 +22,11 @@ from tracker_raft.errors import BadRequest, NotFound, P2PError
 from tracker_raft.fleet.cli.history import print_history
 from tracker_raft.fleet.cli.placements import reference_argument
 from tracker_raft.fleet.client.absences import awaited_server, departures
-from tracker_raft.fleet.client.calls.waiting import Waiter
 from tracker_raft.fleet.client.rollout_wait import RolloutFailed, Wait
 from tracker_raft.fleet.client.stragglers import Stragglers
 from tracker_raft.fleet.client.undo import check_movable, described
 from tracker_raft.fleet.client.verdict import Standing, Status, Tally, judge, standing_of
+from tracker_raft.fleet.client.waiting import Waiter
 from tracker_raft.fleet.protocol.presence import Presence
 from tracker_raft.fleet.protocol.turns import SwitchState
 from tracker_raft.origins.protocol.placed_repos import repo_url

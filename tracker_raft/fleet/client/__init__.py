@@ -3,9 +3,10 @@
 :mod:`.calls` has the methods, and :mod:`.results` what they return. The other modules serve them
 and the commands:
 
-* :mod:`.rollout_wait` decides when a wait for a rollout ends, and :mod:`.old_failures` which
-  failures predate that wait. :mod:`.undo` decides to which version a rollout can go back.
-  :mod:`.staying` says why versions stay on a host.
+* :mod:`.waiting` waits for a rollout. :mod:`.rollout_wait` decides when that wait ends, and
+  :mod:`.old_failures` which failures predate it.
+* :mod:`.undo` decides to which version a rollout can go back.
+* :mod:`.staying` says why versions stay on a host.
 * :mod:`.verdict` gives the state of a rollout, and its remedy.
 * :mod:`.rollout_pages` reads a large rollout a page at a time.
 * :mod:`.agent_replies` has what only an agent reads in a reply.

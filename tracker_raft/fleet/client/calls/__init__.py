@@ -1,8 +1,10 @@
 """Offers the fleet's operations as methods of the client, with one module for each subject.
 
-* Hosts: :mod:`.placements` says what they should have, and :mod:`.copies` what they hold.
+* Hosts: :mod:`.placements` says what they should have and how far they are, and :mod:`.copies`
+  what they hold.
 * Pushes: :mod:`.staging` has their steps.
-* Rollouts: :mod:`.turns` asks for the permission to switch, :mod:`.waiting` waits until the hosts
-  run a version, and :mod:`.steering` skips a host or goes back. :mod:`.releases` reads their
-  history.
+* Rollouts: :mod:`.turns` asks for the permission to switch, and :mod:`.steering` skips a host or
+  goes back. :mod:`.releases` reads their history.
+
+Every client loads these modules. So they import the logic of waits and undos at its first use.
 """

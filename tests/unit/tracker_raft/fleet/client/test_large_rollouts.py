@@ -8,8 +8,8 @@ from fleet.played_fleet import Fleet
 from machine_driver import publish
 
 from tracker_raft import RolloutFailed
-from tracker_raft.fleet.client import rollout_pages
-from tracker_raft.fleet.client.calls import placements, waiting
+from tracker_raft.fleet.client import rollout_pages, waiting
+from tracker_raft.fleet.client.calls import placements
 from tracker_raft.fleet.protocol.assignment_changes import without_known
 from tracker_raft.protocol.commands import ReadRollout
 from tracker_raft.versions import NEWEST

@@ -12,8 +12,8 @@ from machine_client import MachineClient
 
 from tracker_raft import RolloutFailed, TurnStep, WaitFailure
 from tracker_raft.cli import top
-from tracker_raft.fleet.client.calls.waiting import Waiter
 from tracker_raft.fleet.client.verdict import judge
+from tracker_raft.fleet.client.waiting import Waiter
 from tracker_raft.fleet.doctor.rollouts import check_rollouts
 from tracker_raft.fleet.monitoring.hosts import PlacedHosts
 from tracker_raft.fleet.monitoring.summary import describe, judge_fleet
