@@ -18,9 +18,8 @@ from peer.fleet.agent.heartbeat import RETRY_S
 from peer.transfer.announce import invited
 from tracker_raft.client.calls import invitations
 from tracker_raft.errors import NotFound, P2PError
-from tracker_raft.fleet.client.agent_replies import AgentLease
 from tracker_raft.fleet.client.calls import placements
-from tracker_raft.fleet.client.results import Assignments
+from tracker_raft.fleet.client.results import AgentLease, Assignments
 from tracker_raft.fleet.protocol.assignment_changes import KnownRows
 from tracker_raft.fleet.protocol.turns import SwitchState
 from tracker_raft.protocol.commands import AgentReport, AwaitAssignments, Invitations, ReadDropped

@@ -13,7 +13,7 @@ from peer.fleet.agent import heartbeat
 from peer.fleet.agent.signers import SIGNERS_LABEL
 from peer.transfer.announce import lease
 from tracker_raft.errors import NotFound, P2PError
-from tracker_raft.fleet.client.agent_replies import AgentLease
+from tracker_raft.fleet.client.results import AgentLease
 from tracker_raft.protocol.commands import (
     AgentReport,
     JoinMany,

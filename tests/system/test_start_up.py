@@ -44,6 +44,16 @@ def test_a_command_does_not_import_what_it_seldom_needs(command):
     assert eager == set(), "take dataclass from tracker_raft.support.structs"
 
 
+def test_a_client_loads_the_logic_of_waits_and_undos_only_when_it_needs_them():
+    program = "import sys; from tracker_raft import TrackerClient; print(*sys.modules)"
+    done = subprocess.run(
+        [sys.executable, "-c", program], capture_output=True, text=True, check=True
+    )
+    prefix = "tracker_raft.fleet.client."
+    loaded = {one.split(".")[3] for one in done.stdout.split() if one.startswith(prefix)}
+    assert loaded == {"calls", "results"}
+
+
 def test_the_unwanted_modules_have_these_names():
     """Broken: a module has moved, and the test above no longer looks for it."""
     for name in f"{TRACKER} {SERVICES} {PEER}".split():

@@ -20,9 +20,10 @@ from __future__ import annotations
 
 import dataclasses
 from collections.abc import Callable, Mapping
+from enum import Enum
 from functools import cache, partial
 from types import GenericAlias, NoneType, UnionType
-from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypeVar, get_args, get_type_hints
+from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypeVar, cast, get_args, get_type_hints
 
 from tracker_raft.errors import BadRequest, OutcomeUnknown
 from tracker_raft.protocol import commands
@@ -163,12 +164,11 @@ def _type_decoder(hint: Any, key: str) -> Callable[[Any], Any]:
         assert hint.__origin__ is tuple, f"{key} needs sent_as(read=...)"
         item = _type_decoder(get_args(hint)[0], key)
         return lambda values: tuple(map(item, values))
-    convert: Callable[[Any], Any] = hint  # text and enums convert a value themselves
+    if hint is str or issubclass(hint, Enum):
+        return cast(Callable[[Any], Any], hint)
     if hasattr(hint, "from_wire"):
-        convert = hint.from_wire
-    elif dataclasses.is_dataclass(hint):
-        convert = _dataclass_decoder(hint)
-    return convert
+        return cast(Callable[[Any], Any], hint.from_wire)
+    return _dataclass_decoder(hint)
 
 
 def check_bytes(what: str, value: object) -> bytes:

@@ -68,11 +68,11 @@ from tracker_raft.client.trust.signed_writes import Write
 from tracker_raft.config import Address, ClientConfig
 from tracker_raft.errors import BadArgument, BadRequest, NotFound
 from tracker_raft.fleet.client.calls.copies import CopyCalls
+from tracker_raft.fleet.client.calls.placements import PlacementCalls
 from tracker_raft.fleet.client.calls.releases import ReleaseCalls
 from tracker_raft.fleet.client.calls.staging import PushSigner, StagingCalls
 from tracker_raft.fleet.client.calls.steering import SteeringCalls
 from tracker_raft.fleet.client.calls.turns import TurnCalls
-from tracker_raft.fleet.client.waiting import WaitingCalls
 from tracker_raft.identity.credentials import Credentials
 from tracker_raft.identity.tickets import Tickets
 from tracker_raft.origins.client import OriginCalls
@@ -190,7 +190,7 @@ class TrackerClient(
     IntroductionCalls,
     OriginCalls,
     UserCalls,
-    WaitingCalls,
+    PlacementCalls,
     TurnCalls,
     CopyCalls,
     StagingCalls,

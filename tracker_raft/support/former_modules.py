@@ -58,7 +58,7 @@ SUCCESSORS: Final = {
         into="tracker_raft.fleet.cli",
     ),
     **_moved(
-        "absences agent_replies crash_loops drain_loops history old_failures rollout_pages "
+        "absences crash_loops drain_loops history old_failures rollout_pages "
         "rollout_wait shortfalls staying stragglers undo verdict",
         out_of="tracker_raft.client",
         into="tracker_raft.fleet.client",
@@ -116,6 +116,7 @@ SUCCESSORS: Final = {
     "tracker_raft.admin.monitoring.fleet": "tracker_raft.fleet.monitoring.summary",
     "tracker_raft.admin.monitoring.fleet_stats": "tracker_raft.fleet.monitoring.stats",
     "tracker_raft.admin.shared_layers": "tracker_raft.origins.shared_layers",
+    "tracker_raft.client.agent_replies": "tracker_raft.fleet.client.results",
     "tracker_raft.client.calls.omitted": "tracker_raft.client.calls.arguments",
     "tracker_raft.client.calls.origins": "tracker_raft.origins.client",
     "tracker_raft.client.calls.waiting": "tracker_raft.fleet.client.waiting",

@@ -26,7 +26,7 @@ from tracker_raft.errors import (
     P2PError,
     Refused,
 )
-from tracker_raft.fleet.client.agent_replies import AgentLease
+from tracker_raft.fleet.client.results import AgentLease
 from tracker_raft.protocol.commands import FAILURES_MAX, REPORTS_MAX, AgentReport
 from tracker_raft.support.lateness import BEAT_S
 from tracker_raft.support.system.this_machine import host_name

@@ -9,7 +9,6 @@ and the commands:
 * :mod:`.staying` says why versions stay on a host.
 * :mod:`.verdict` gives the state of a rollout, and its remedy.
 * :mod:`.rollout_pages` reads a large rollout a page at a time.
-* :mod:`.agent_replies` has what only an agent reads in a reply.
 * :mod:`.stragglers` names the hosts that hold up a wait, and :mod:`.absences` absent servers.
 * :mod:`.crash_loops` finds agents that keep restarting, and :mod:`.drain_loops` does so in a drain.
 * :mod:`.history` says what the releases of a name mean for one version.

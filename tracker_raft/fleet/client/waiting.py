@@ -1,4 +1,4 @@
-"""Waits until hosts run a version. :mod:`tracker_raft.fleet.client.rollout_wait` decides the
+"""Waits until hosts run a version. :mod:`~tracker_raft.fleet.client.rollout_wait` decides the
 end."""
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from tracker_raft.client.decoding import (
     read_key,
 )
 from tracker_raft.client.references import Reference, reference_of
-from tracker_raft.client.transport.deadline import Clock, Deadline
+from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.transport.outages import Trouble, are_reported
 from tracker_raft.errors import NotFound, NoTracker, OutcomeUnknown, P2PError, Unavailable
 from tracker_raft.fleet.client.calls.placements import PlacementCalls
@@ -25,7 +25,6 @@ from tracker_raft.fleet.client.rollout_wait import RolloutFailed, Wait, WaitFail
 from tracker_raft.fleet.protocol.releases import ReadReleases
 from tracker_raft.origins.protocol.placed_repos import placed_name, repo_url
 from tracker_raft.protocol.fields import VERSION_MAX, check_int, split_reference
-from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.arguments import (
     Duration,
     checked,
@@ -48,61 +47,16 @@ OUTAGE_S: Final = 300.0
 _log = logging.getLogger(__name__)
 
 
-class WaitingCalls(PlacementCalls):
-    """The method of :class:`~tracker_raft.client.TrackerClient` that waits for a rollout."""
-
-    _clock: Clock
-    lookup: Callable[..., FileRecord]
-
-    def wait_for_rollout(
-        self,
-        name: Reference,
-        *,
-        version: int | None = None,
-        progress: Callable[[Rollout], object] | None = None,
-        deadline_s: Duration | None = None,
-    ) -> Rollout:
-        """Wait until all live hosts of a placed reference run its version.
-
-        A host runs the version once it has the files and its switch command has succeeded. Skipped
-        hosts do not count, and a server whose agent restarts is awaited. The wait outlasts slow or
-        absent trackers, and fails as soon as the rollout needs an operator, or the reference moves
-        before the release is complete.
-
-        Args:
-            name: The reference, exactly as it was placed.
-            version: The version to wait for. None means the one that the reference points at now.
-            progress: Receives each :class:`Rollout` before the last.
-            deadline_s: The time for the whole wait. None sets no limit.
-
-        Returns:
-            The complete :class:`Rollout`. If the reference has moved on since the release
-            completed, it has ``is_past`` set, and no hosts.
-
-        Raises:
-            RolloutFailed: The rollout cannot succeed, or the deadline has passed. Its ``reason`` is
-                a :class:`WaitFailure`.
-            NotFound: The reference is not placed.
-            BadRequest: An argument is invalid.
-            Unavailable: No tracker answered, or the cluster has no leader.
-
-        Example:
-            >>> rollout = client.wait_for_rollout("models/a@stable", deadline_s="30m")
-        """
-        polls = rollout_polls(self, name, version=version, progress=progress, deadline_s=deadline_s)
-        return run_polls(polls, self._requester.pause)
-
-
 @checked
 def rollout_polls(
-    client: WaitingCalls,
+    client: PlacementCalls,
     name: Reference,
     *,
     version: int | None = None,
     progress: Callable[[Rollout], object] | None = None,
     deadline_s: Duration | None = None,
 ) -> Polls[Rollout]:
-    """Do :meth:`WaitingCalls.wait_for_rollout`, but leave the pauses to the caller."""
+    """Do :meth:`PlacementCalls.wait_for_rollout`, but leave the pauses to the caller."""
     name = placed_name(reference_of(name))
     if version is not None:
         check_int("version", version, 1, VERSION_MAX)
@@ -111,7 +65,7 @@ def rollout_polls(
     return (yield from waiter.polls(progress))[0]
 
 
-def is_unreachable(client: WaitingCalls, error: P2PError) -> bool:
+def is_unreachable(client: PlacementCalls, error: P2PError) -> bool:
     """Whether no tracker has ever accepted a connection, as with a wrong address. That ends a wait
     without a time limit."""
     return isinstance(error, NoTracker) and not client._requester.has_reached
@@ -138,7 +92,7 @@ class Waiter:
 
     def __init__(
         self,
-        client: WaitingCalls,
+        client: PlacementCalls,
         names: Sequence[str],
         limit: Deadline | None,
         *,
@@ -166,7 +120,7 @@ class Waiter:
 
     def run(self, progress: Callable[[Rollout], object] | None = None) -> tuple[Rollout, ...]:
         """Poll until all rollouts are complete, and return them. Raises the errors of
-        :meth:`WaitingCalls.wait_for_rollout`."""
+        :meth:`PlacementCalls.wait_for_rollout`."""
         return run_polls(self.polls(progress), self._client._requester.pause)
 
     def polls(self, progress: Callable[[Rollout], object] | None) -> Polls[tuple[Rollout, ...]]:

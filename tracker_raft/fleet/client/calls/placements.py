@@ -19,7 +19,7 @@ from tracker_raft.client.decoding import (
 from tracker_raft.client.features import META_FEATURE, Feature, is_too_old, supports
 from tracker_raft.client.references import Reference, reference_of
 from tracker_raft.client.transport.call import Reply
-from tracker_raft.client.transport.deadline import Deadline
+from tracker_raft.client.transport.deadline import Clock, Deadline
 from tracker_raft.client.transport.requester import Requester
 from tracker_raft.config import ClientConfig
 from tracker_raft.errors import (
@@ -28,8 +28,8 @@ from tracker_raft.errors import (
     NotFound,
     Unsupported,
 )
-from tracker_raft.fleet.client.agent_replies import AgentLease
 from tracker_raft.fleet.client.results import (
+    AgentLease,
     AgentRecord,
     Assignments,
     Placement,
@@ -67,6 +67,7 @@ from tracker_raft.support.arguments import (
     in_bytes,
     in_seconds,
 )
+from tracker_raft.support.awaiting import run_polls
 from tracker_raft.support.values import labels_of
 from tracker_raft.versions import IMAGES_SINCE, ROLLOUTS_SINCE, SOFTWARE_SINCE
 
@@ -90,7 +91,9 @@ class PlacementCalls:
 
     config: ClientConfig
     call: Callable[..., Reply]
+    lookup: Callable[..., FileRecord]
     _requester: Requester
+    _clock: Clock
     _deadline: Callable[[Duration | None], Deadline]
     tickets: Tickets | None = None
     _assigned = KnownRows()
@@ -325,6 +328,46 @@ class PlacementCalls:
         except NotFound as error:
             raise _with_url(error, name) from None
         return found
+
+    def wait_for_rollout(
+        self,
+        name: Reference,
+        *,
+        version: int | None = None,
+        progress: Callable[[Rollout], object] | None = None,
+        deadline_s: Duration | None = None,
+    ) -> Rollout:
+        """Wait until all live hosts of a placed reference run its version.
+
+        A host runs the version once it has the files and its switch command has succeeded. Skipped
+        hosts do not count, and a server whose agent restarts is awaited. The wait outlasts slow or
+        absent trackers, and fails as soon as the rollout needs an operator, or the reference moves
+        before the release is complete.
+
+        Args:
+            name: The reference, exactly as it was placed.
+            version: The version to wait for. None means the one that the reference points at now.
+            progress: Receives each :class:`Rollout` before the last.
+            deadline_s: The time for the whole wait. None sets no limit.
+
+        Returns:
+            The complete :class:`Rollout`. If the reference has moved on since the release
+            completed, it has ``is_past`` set, and no hosts.
+
+        Raises:
+            RolloutFailed: The rollout cannot succeed, or the deadline has passed. Its ``reason`` is
+                a :class:`WaitFailure`.
+            NotFound: The reference is not placed.
+            BadRequest: An argument is invalid.
+            Unavailable: No tracker answered, or the cluster has no leader.
+
+        Example:
+            >>> rollout = client.wait_for_rollout("models/a@stable", deadline_s="30m")
+        """
+        from tracker_raft.fleet.client.waiting import rollout_polls  # few programs wait
+
+        polls = rollout_polls(self, name, version=version, progress=progress, deadline_s=deadline_s)
+        return run_polls(polls, self._requester.pause)
 
     def report_agent(
         self,

@@ -23,7 +23,6 @@ from tracker_raft.errors import (
 )
 from tracker_raft.fleet.client.calls.copies import VersionCopies
 from tracker_raft.fleet.client.results import Rollout, Undone
-from tracker_raft.fleet.client.undo import check_meant, check_movable, is_good, no_way_back
 from tracker_raft.origins.protocol.placed_repos import placed_name
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.commands import FileRecord, split_reference
@@ -131,17 +130,19 @@ class SteeringCalls:
         Example:
             >>> undone = client.undo_rollout("models/a@stable")
         """
+        from tracker_raft.fleet.client import undo  # few programs undo a rollout
+
         name = placed_name(reference_of(name))
-        check_movable(name)
+        undo.check_movable(name)
         if version is not None:
             check_int("version", version, 1, VERSION_MAX)
         found = self.rollout(name, deadline_s=deadline_s)
-        check_meant(found, version, unless_complete=unless_complete)
-        was_good = is_good(found)
+        undo.check_meant(found, version, unless_complete=unless_complete)
+        was_good = undo.is_good(found)
         if to is not None:
             found = replace(found, undo=check_int("to", to, 1, VERSION_MAX))
         if not found.undo:
-            raise no_way_back(found, cluster_version(self, deadline_s))
+            raise undo.no_way_back(found, cluster_version(self, deadline_s))
         bare, tag = split_reference(name)
         before = 0 if found.file is None else found.file.version
         gives_up = found.release.number if unless_complete and found.release else 0

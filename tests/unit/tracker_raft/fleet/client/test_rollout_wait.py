@@ -10,10 +10,11 @@ import pytest
 
 from tracker_raft import BadRequest, ClientConfig, FailureCode, NoLeader, NoTracker, RolloutFailed
 from tracker_raft.client import Rollout, RolloutHost
+from tracker_raft.fleet.client.calls.placements import PlacementCalls
 from tracker_raft.fleet.client.old_failures import ADMITTED_S, FREED_S, RETRIED_S
 from tracker_raft.fleet.client.results import SwitchFailure
 from tracker_raft.fleet.client.rollout_wait import Wait
-from tracker_raft.fleet.client.waiting import OUTAGE_S, Waiter, WaitingCalls
+from tracker_raft.fleet.client.waiting import OUTAGE_S, Waiter
 from tracker_raft.fleet.protocol.turns import SwitchState
 from tracker_raft.protocol.commands import FileRecord, RolloutState
 
@@ -30,7 +31,7 @@ def rollout(*hosts, name="m@stable", **more):
     return Rollout(name, FILE, hosts, **more)
 
 
-class Scripted(WaitingCalls):
+class Scripted(PlacementCalls):
     """Gives the answers for each name in order, and repeats the last."""
 
     config = ClientConfig()
