@@ -7,10 +7,7 @@ from contextlib import suppress
 from dataclasses import field
 from typing import TYPE_CHECKING, Any
 
-from tracker_raft.client.decoding import (
-    check_bytes,
-    sent_as,
-)
+from tracker_raft.client.decoding import check_bytes, sent_as
 from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.commands import (
     AccessRole,

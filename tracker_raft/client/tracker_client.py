@@ -51,11 +51,7 @@ from tracker_raft.client.calls.retention import RetentionCalls
 from tracker_raft.client.calls.swarm import SwarmCalls
 from tracker_raft.client.calls.users import UserCalls
 from tracker_raft.client.calls.watch import Watch, Watches
-from tracker_raft.client.decoding import (
-    Files,
-    read_key,
-    read_reply,
-)
+from tracker_raft.client.decoding import Files, read_key, read_reply
 from tracker_raft.client.references import Reference, check_prefix, colon_hint, reference_of
 from tracker_raft.client.results import Page
 from tracker_raft.client.transport.call import Reply

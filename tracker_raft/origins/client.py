@@ -9,13 +9,7 @@ from typing import Any
 
 from tracker_raft.client.calls.arguments import LevelOrWord
 from tracker_raft.client.calls.pages import pages
-from tracker_raft.client.decoding import (
-    decode,
-    decode_key,
-    read_key,
-    read_reply,
-    sent_as,
-)
+from tracker_raft.client.decoding import decode, decode_key, read_key, read_reply, sent_as
 from tracker_raft.client.references import check_prefix
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.origins.protocol.hashed_files import hashed_name

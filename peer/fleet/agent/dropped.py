@@ -14,9 +14,7 @@ from peer.fleet.store import ContentStore
 from peer.fleet.store.local.bindings import Bindings
 from peer.fleet.store.reasons import name_of, tag_of
 from tracker_raft.client import TrackerClient
-from tracker_raft.client.decoding import (
-    read_reply,
-)
+from tracker_raft.client.decoding import read_reply
 from tracker_raft.client.transport.outages import reporting_outages
 from tracker_raft.errors import NotFound, P2PError
 from tracker_raft.protocol.commands import DROPPED_ASKED_MAX, ReadDropped

@@ -25,9 +25,7 @@ from peer.tasks import Jobs, Scope
 from peer.trackers import Trackers
 from peer.transfer.download.downloader import Cancelled
 from peer.transfer.protocol.replies import checked_record
-from tracker_raft.client.decoding import (
-    read_key,
-)
+from tracker_raft.client.decoding import read_key
 from tracker_raft.errors import NotFound, P2PError
 from tracker_raft.fleet.client.staying import ASK_S, in_the_way, listed, way_to_make_room
 from tracker_raft.fleet.protocol.inherited import inherited_runs

@@ -8,11 +8,7 @@ from typing import Final
 
 from peer.fleet.pushing.staged import push_rules
 from tracker_raft.client import RolloutHost, TrackerClient
-from tracker_raft.client.decoding import (
-    decode_key,
-    read_key,
-    read_reply,
-)
+from tracker_raft.client.decoding import decode_key, read_key, read_reply
 from tracker_raft.client.features import if_supported
 from tracker_raft.errors import NotFound, P2PError, TooFewHosts, Unsupported
 from tracker_raft.fleet.client.staying import in_the_way, listed, staying_on

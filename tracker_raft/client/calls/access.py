@@ -9,10 +9,7 @@ from typing import Any
 
 from tracker_raft.client.calls.arguments import milliseconds
 from tracker_raft.client.calls.pages import check_advance, pages
-from tracker_raft.client.decoding import (
-    decode,
-    read_key,
-)
+from tracker_raft.client.decoding import decode, read_key
 from tracker_raft.client.references import check_prefix
 from tracker_raft.client.results import AuditedChange, KeyState, OpenJoinLine
 from tracker_raft.client.transport.call import Reply

@@ -5,11 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from tracker_raft.client.decoding import (
-    Seconds,
-    decode_key,
-    read_reply,
-)
+from tracker_raft.client.decoding import Seconds, decode_key, read_reply
 from tracker_raft.client.results import AuthorityState
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Deadline

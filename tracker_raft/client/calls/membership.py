@@ -19,10 +19,7 @@ from tracker_raft.client.calls.leadership import (
     find_leader,
     leader_soon,
 )
-from tracker_raft.client.decoding import (
-    decode,
-    sent_as,
-)
+from tracker_raft.client.decoding import decode, sent_as
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.transport.dial import ConnectionLost
 from tracker_raft.client.transport.requester import Requester

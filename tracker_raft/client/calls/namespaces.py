@@ -6,11 +6,7 @@ from collections.abc import Callable, Iterator
 from functools import partial
 
 from tracker_raft.client.calls.pages import pages
-from tracker_raft.client.decoding import (
-    Seconds,
-    read_key,
-    read_reply,
-)
+from tracker_raft.client.decoding import Seconds, read_key, read_reply
 from tracker_raft.client.results import NamespaceMember, NamespaceState, RequestedRole
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.protocol import commands

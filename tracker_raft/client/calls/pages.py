@@ -5,12 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import Any, TypeVar
 
-from tracker_raft.client.decoding import (
-    Kind,
-    decoder,
-    read_key,
-    read_reply,
-)
+from tracker_raft.client.decoding import Kind, decoder, read_key, read_reply
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.commands import Operation, check_name

@@ -8,9 +8,7 @@ from functools import partial
 from itertools import islice
 from typing import Any, Final
 
-from tracker_raft.client.decoding import (
-    read_reply,
-)
+from tracker_raft.client.decoding import read_reply
 from tracker_raft.client.features import if_supported
 from tracker_raft.client.results import NamespaceMember, Page
 from tracker_raft.client.transport.call import Reply

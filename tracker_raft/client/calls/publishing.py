@@ -6,9 +6,7 @@ import dataclasses
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from tracker_raft.client.decoding import (
-    read_reply,
-)
+from tracker_raft.client.decoding import read_reply
 from tracker_raft.client.features import META_FEATURE, supports
 from tracker_raft.client.results import Published
 from tracker_raft.client.transport.call import Reply

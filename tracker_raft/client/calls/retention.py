@@ -6,11 +6,7 @@ from collections.abc import Callable
 from dataclasses import replace
 
 from tracker_raft.client.calls.arguments import LevelOrWord, milliseconds
-from tracker_raft.client.decoding import (
-    Files,
-    read_key,
-    read_reply,
-)
+from tracker_raft.client.decoding import Files, read_key, read_reply
 from tracker_raft.client.references import Reference, name_of, reference_of
 from tracker_raft.client.results import RetentionPolicy, Tagged
 from tracker_raft.client.transport.call import Reply

@@ -13,11 +13,7 @@ from tracker_raft.client.calls.access import AccessCalls
 from tracker_raft.client.calls.arguments import OMITTED, narrowing
 from tracker_raft.client.calls.namespaces import NamespaceCalls
 from tracker_raft.client.calls.publishers import PublisherCalls
-from tracker_raft.client.decoding import (
-    decode,
-    decode_key,
-    read_reply,
-)
+from tracker_raft.client.decoding import decode, decode_key, read_reply
 from tracker_raft.client.results import KeyState, NamespaceState, Quota, QuotaUse, UserState
 from tracker_raft.errors import NotFound
 from tracker_raft.protocol import commands

@@ -19,9 +19,7 @@ from contextlib import nullcontext, suppress
 from typing import TYPE_CHECKING, Any, Final, Self
 from weakref import WeakSet
 
-from tracker_raft.client.decoding import (
-    read_reply,
-)
+from tracker_raft.client.decoding import read_reply
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Clock, Deadline
 from tracker_raft.client.transport.outages import NO_ANSWER, RETRY_S, Outage, reporting_outages

@@ -25,10 +25,7 @@ from enum import Enum, auto
 from pathlib import Path
 from typing import Any
 
-from tracker_raft.client.decoding import (
-    decode_key,
-    read_reply,
-)
+from tracker_raft.client.decoding import decode_key, read_reply
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.clocks import ask_unverified
 from tracker_raft.client.transport.deadline import Deadline

@@ -17,10 +17,7 @@ import threading
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from tracker_raft.client.decoding import (
-    decode_key,
-    read_reply,
-)
+from tracker_raft.client.decoding import decode_key, read_reply
 from tracker_raft.client.transport import interruption
 from tracker_raft.client.transport.clocks import read_clocks
 from tracker_raft.client.transport.deadline import Clock, Deadline

@@ -12,11 +12,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Any, Final, NamedTuple
 
-from tracker_raft.client.decoding import (
-    Files,
-    read_key,
-    read_reply,
-)
+from tracker_raft.client.decoding import Files, read_key, read_reply
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.trust.contention import Contention

@@ -7,14 +7,7 @@ from datetime import UTC, datetime
 from functools import partial
 from typing import Any, Self
 
-from tracker_raft.client.decoding import (
-    NOT_SENT,
-    Seconds,
-    decode,
-    decode_key,
-    is_true,
-    sent_as,
-)
+from tracker_raft.client.decoding import NOT_SENT, Seconds, decode, decode_key, is_true, sent_as
 from tracker_raft.fleet.protocol.agents import AgentState, check_labels, parse_labels
 from tracker_raft.fleet.protocol.failure_codes import FailureCode, is_caused_by
 from tracker_raft.fleet.protocol.placements import RolloutState

@@ -17,11 +17,7 @@ from dataclasses import replace
 from itertools import count
 from typing import Any, Final
 
-from tracker_raft.client.decoding import (
-    decode,
-    decode_key,
-    read_reply,
-)
+from tracker_raft.client.decoding import decode, decode_key, read_reply
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.fleet.client.calls.placements import PAGE
 from tracker_raft.fleet.client.results import Rollout, RolloutHost

@@ -5,10 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from typing import Any, Final, NamedTuple
 
-from tracker_raft.client.decoding import (
-    decode_key,
-    read_reply,
-)
+from tracker_raft.client.decoding import decode_key, read_reply
 from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.fleet.protocol.copies import CONTENTS_MAX, ReadRanks, ReadReasons
 from tracker_raft.protocol.fields import check_content, split_reference

@@ -10,10 +10,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, Final
 
-from tracker_raft.client.decoding import (
-    decode,
-    read_key,
-)
+from tracker_raft.client.decoding import decode, read_key
 from tracker_raft.client.references import Reference, reference_of
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.transport.outages import Trouble, are_reported

@@ -14,9 +14,7 @@ import pytest
 
 from tracker_raft.client import tracker_client
 from tracker_raft.client.calls import membership, watch
-from tracker_raft.client.decoding import (
-    read_reply,
-)
+from tracker_raft.client.decoding import read_reply
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.known_trackers import KnownTrackers
 from tracker_raft.client.transport.requester import Requester

@@ -10,12 +10,7 @@ from typing import Any
 
 from tracker_raft.client.calls.arguments import OMITTED, narrowing
 from tracker_raft.client.calls.pages import check_advance, pages
-from tracker_raft.client.decoding import (
-    decode_key,
-    read_key,
-    read_reply,
-    sent_as,
-)
+from tracker_raft.client.decoding import decode_key, read_key, read_reply, sent_as
 from tracker_raft.client.features import Feature
 from tracker_raft.client.references import Reference, check_prefix, reference_of
 from tracker_raft.client.transport.call import Reply

@@ -11,11 +11,7 @@ from typing import Any
 from tracker_raft.client.calls.arguments import OMITTED, milliseconds, narrowing
 from tracker_raft.client.calls.pages import pages
 from tracker_raft.client.calls.swarm import learn_tickets
-from tracker_raft.client.decoding import (
-    decode,
-    decode_key,
-    read_reply,
-)
+from tracker_raft.client.decoding import decode, decode_key, read_reply
 from tracker_raft.client.features import META_FEATURE, Feature, is_too_old, supports
 from tracker_raft.client.references import Reference, reference_of
 from tracker_raft.client.transport.call import Reply

@@ -9,13 +9,7 @@ from dataclasses import field, replace
 from typing import Any, Final
 
 from tracker_raft.client.calls.arguments import OMITTED, milliseconds, narrowing
-from tracker_raft.client.decoding import (
-    decode,
-    decode_key,
-    read_key,
-    read_reply,
-    sent_as,
-)
+from tracker_raft.client.decoding import decode, decode_key, read_key, read_reply, sent_as
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.trust.signed_writes import SignedWrites

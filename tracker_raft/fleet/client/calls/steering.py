@@ -7,9 +7,7 @@ from contextlib import contextmanager
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
-from tracker_raft.client.decoding import (
-    read_key,
-)
+from tracker_raft.client.decoding import read_key
 from tracker_raft.client.features import if_supported
 from tracker_raft.client.references import Reference, reference_of
 from tracker_raft.client.results import PeerPage, Published, Tagged

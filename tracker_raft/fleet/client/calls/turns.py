@@ -6,9 +6,7 @@ from collections.abc import Callable, Iterator
 from functools import partial
 
 from tracker_raft.client.calls.pages import pages
-from tracker_raft.client.decoding import (
-    read_key,
-)
+from tracker_raft.client.decoding import read_key
 from tracker_raft.client.features import if_supported
 from tracker_raft.client.references import Reference, reference_of
 from tracker_raft.client.transport.call import Reply
