@@ -103,7 +103,6 @@ from tracker_raft.support.system.cancel import interrupted_by, interrupting
 from tracker_raft.support.system.this_machine import host_name
 
 if TYPE_CHECKING:
-    from peer.fetching.opening import Opener
     from peer.fleet.pushing import Pushed
     from peer.fleet.store import ContentStore
     from peer.following.options import HasHalted
@@ -111,6 +110,7 @@ if TYPE_CHECKING:
     from peer.origins.lingering import Lingering
     from peer.reading.file_object import VersionFile
     from peer.reading.index import Index
+    from peer.reading.opening import Opener
     from peer.transfer.monitoring import PeerMonitoring
     from tracker_raft.support.http.port import Handler
 
@@ -1375,7 +1375,7 @@ def opener_of(peer: Peer) -> Opener:
     """Return what opens the files of ``peer`` in this process. A forked process gets its own,
     because it cannot use the threads of its parent."""
     if (opener := peer._openers.get(os.getpid())) is None:
-        from peer.fetching.opening import Opener  # most programs open nothing
+        from peer.reading.opening import Opener  # most programs open nothing
 
         made = Opener(peer._fetcher)
         if (opener := peer._openers.setdefault(os.getpid(), made)) is not made:

@@ -17,10 +17,10 @@ import click
 from peer.cli.display import ProgressDisplay
 from peer.cli.options import STANDARD_OUTPUT, naming_timeout
 from peer.cli.status_files import StatusFile
-from peer.fetching.streaming import Write, stream
-from peer.fetching.window import INCOMPLETE
 from peer.node import Peer, fetcher_of
 from peer.progress import Progress
+from peer.reading.streaming import Write, stream
+from peer.reading.window import INCOMPLETE
 from peer.tasks import Scope
 from peer.tasks.foreign import call_aside
 from peer.transfer.download.request import FetchRequest

@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from peer.content.manifest import Kind, Manifest, piece_bytes_for
-from peer.fetching import folders
+from peer.fetching import destinations as folders
 from peer.fetching.cancelling import reading_until
 from peer.fetching.followed import ASK_S, among_others, recognise_earlier
 from peer.fetching.moving_on import moving_on

@@ -23,8 +23,8 @@ from dataclasses import replace
 from functools import cached_property
 from typing import Any, Final
 
+from peer.fetching import short_ids
 from peer.fetching.hedged import hedged_lookup
-from peer.fleet.fetching import short_ids
 from peer.fleet.fetching.host import Host
 from peer.fleet.store.local.bindings import Binding
 from peer.tasks import Scope

@@ -9,7 +9,7 @@ Terms
   store, or a download on demand.
 * A *download on demand* requests only the pieces that somebody reads, and stores nothing.
 * An *index* finds the files in the manifest of a content.
-* A *repair* replaces a damaged file of the store (:func:`peer.fleet.store.checked_file.repair`).
+* A *repair* replaces a damaged file of the store (:func:`peer.reading.checked_file.repair`).
 
 Modules, in reading order
 -------------------------

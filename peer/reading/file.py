@@ -6,7 +6,7 @@ import threading
 from functools import partial
 from typing import Final, Protocol, Self
 
-from peer.fleet.store.checked_file import HEALS_MAX, with_repairs
+from peer.reading.checked_file import HEALS_MAX, with_repairs
 from peer.reading.pieces import PieceReader, Pieces
 from peer.tasks import Cancel
 from peer.transfer.download.arriving import ReadAhead

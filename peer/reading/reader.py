@@ -28,13 +28,13 @@ from peer.content.manifest import Manifest
 from peer.files.scan import SourceFile
 from peer.fleet.fetching.keeping import BYTES_MIN, keep_file
 from peer.fleet.store import ContentStore
-from peer.fleet.store.checked_file import PublishedFile, repair
+from peer.gateways.lookups import Lookups
+from peer.gateways.references import meanings
+from peer.reading.checked_file import PublishedFile, repair
 from peer.reading.file import FileSource, VerifiedFile, linger_s
 from peer.reading.index import Index
 from peer.reading.interfaces import Backend, StoreFetch, StoreFetches
-from peer.reading.lookups import Lookups
 from peer.reading.on_demand import DemandSource, Downloads
-from peer.reading.references import meanings
 from peer.reading.sources import ArrivingSource, StoredSource, open_stored
 from peer.tasks import Cancel, Scope, result_of
 from peer.transfer.download.arriving import ArrivingFile, Demand, arrived_store

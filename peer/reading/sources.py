@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 from peer.content.pieces import HASH_BYTES
 from peer.files.open_files import fill
 from peer.files.scan import SourceFile
-from peer.fleet.store.checked_file import DamagedFile, PublishedFile
+from peer.reading.checked_file import DamagedFile, PublishedFile
 from peer.reading.file import FileSource
 from peer.reading.pieces import Pieces
 from peer.tasks import Cancel, result_of

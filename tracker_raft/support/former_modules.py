@@ -28,10 +28,12 @@ SUCCESSORS: Final = {
         into="peer.fleet.cli",
     ),
     **_moved(
-        "agent_file bad_releases early_copy host lapsed_links short_ids stored_file through_agent",
+        "agent_file bad_releases early_copy host lapsed_links stored_file through_agent",
         out_of="peer.fetching",
         into="peer.fleet.fetching",
     ),
+    **_moved("opening streaming window", out_of="peer.fetching", into="peer.reading"),
+    **_moved("lookups references", out_of="peer.reading", into="peer.gateways"),
     **_moved(
         "exits family forkers load_call loaded_copy loading orders plan programs proofs shelf "
         "under_gunicorn under_pools under_uwsgi",
@@ -110,6 +112,8 @@ SUCCESSORS: Final = {
     "peer.cli.origins": "peer.origins.cli",
     "peer.cli.uninstalling.last_copies": "peer.fleet.cli.last_copies",
     "peer.fetching.bound_names": "peer.origins.bound_names",
+    "peer.fetching.folders": "peer.fetching.destinations",
+    "peer.fleet.store.checked_file": "peer.reading.checked_file",
     "peer.reading.keeping": "peer.fleet.fetching.keeping",
     "peer.transfer.origin": "peer.origins",
     "tracker_raft.admin.kubernetes": "tracker_raft.fleet.kubernetes",

@@ -8,7 +8,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from peer.content.manifest import Kind, Manifest, content_id
-from peer.fleet.store.checked_file import PublishedFile
+from peer.reading.checked_file import PublishedFile
 from peer.reading.file import VerifiedFile
 from tracker_raft.errors import P2PError
 

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, TypeVar
 from peer.fleet.agent_socket import events
 from peer.fleet.agent_socket.connection import AgentFailed, LocalAgent
 from peer.fleet.store import ContentStore
-from peer.fleet.store.checked_file import DamagedFile, PublishedFile, repair, with_repairs
+from peer.reading.checked_file import DamagedFile, PublishedFile, repair, with_repairs
 from peer.reading.pieces import PieceReader
 from peer.reading.sources import StoredPieces
 from peer.transfer.download.arriving import file_number

@@ -23,9 +23,9 @@ from peer.fleet.agent_socket.connection import ENDED, AgentFailed, AgentGaveUp, 
 from peer.fleet.fetching.early_copy import EarlyCopy, can_copy_early
 from peer.fleet.store import ContentStore
 from peer.fleet.store.arriving import ArrivingTree
-from peer.fleet.store.checked_file import HEALS_MAX, DamagedFile, repair, with_repairs
 from peer.fleet.store.copying import copy_out
 from peer.progress import Fetched, Progress
+from peer.reading.checked_file import HEALS_MAX, DamagedFile, repair, with_repairs
 from peer.tasks import Scope
 from peer.tasks.foreign import cancelled_after
 from peer.transfer.download import time_limits

@@ -14,13 +14,13 @@ from peer.files.destination import part_path
 from peer.files.partial import current_umask
 from peer.fleet.store.catalog import Catalog
 from peer.fleet.store.changes import Changes
-from peer.fleet.store.checked_file import PublishedFile
 from peer.fleet.store.files import ContentFiles, files_of
 from peer.fleet.store.integrity import Integrity
 from peer.fleet.store.inventory import Inventory
 from peer.fleet.store.layout import ContentDirectory, StoreLayout
 from peer.fleet.store.room import Occasion, Room
 from peer.fleet.store.verification import stored_mode
+from peer.reading.checked_file import PublishedFile
 from tracker_raft.errors import LocalError
 
 REHASHED_BYTES_MAX: Final = 256 << 20

@@ -22,11 +22,11 @@ from peer.files.scan import Scanned
 from peer.fleet.store.arrivals import Arrivals
 from peer.fleet.store.catalog import Catalog, Known
 from peer.fleet.store.changes import Changes
-from peer.fleet.store.checked_file import PublishedFile
 from peer.fleet.store.copying import copy_out
 from peer.fleet.store.integrity import Integrity
 from peer.fleet.store.inventory import Inventory
 from peer.fleet.store.layout import StoreLayout
+from peer.reading.checked_file import PublishedFile
 
 BASES_MAX: Final = 8
 """The most pushed versions that a store keeps as bases for deltas, for all names together. So a

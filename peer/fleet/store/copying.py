@@ -40,9 +40,9 @@ from peer.files.touches import has_coarse_time
 from peer.files.volume import volume_at
 from peer.files.written import WrittenVersions
 from peer.fleet.store.arriving import ArrivingTree
-from peer.fleet.store.checked_file import BATCH_BYTES, THREADS_MAX, DamagedFile, PublishedFile
 from peer.fleet.store.disk import DISK
 from peer.fleet.store.file_times import date_after, state_of
+from peer.reading.checked_file import BATCH_BYTES, THREADS_MAX, DamagedFile, PublishedFile
 from peer.tasks.parallel import in_parallel
 from tracker_raft.errors import LocalError
 from tracker_raft.support.output.units import first_few

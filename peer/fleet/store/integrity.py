@@ -16,12 +16,12 @@ from typing import Final
 
 from peer.files.scan import Scanned
 from peer.fleet.store.changes import Changes
-from peer.fleet.store.checked_file import PublishedFile
 from peer.fleet.store.file_times import is_marked
 from peer.fleet.store.files import file_key, file_keys
 from peer.fleet.store.inventory import Inventory, StoredFile
 from peer.fleet.store.layout import ContentDirectory, StoreLayout
 from peer.fleet.store.verification import VerificationPass, confirm, restore
+from peer.reading.checked_file import PublishedFile
 from peer.support.throttle import Throttle
 from tracker_raft.errors import LocalError
 from tracker_raft.support.system.syscalls import drop_cached

@@ -21,7 +21,6 @@ from peer.fleet.store.arriving import ArrivingTree
 from peer.fleet.store.bases import Bases
 from peer.fleet.store.catalog import Catalog, Snapshot
 from peer.fleet.store.changes import Changes
-from peer.fleet.store.checked_file import DamagedFile, PublishedFile
 from peer.fleet.store.consent import CopyGuard
 from peer.fleet.store.copying import CopyProgress, copy_out
 from peer.fleet.store.disk import DISK, Disk
@@ -34,6 +33,7 @@ from peer.fleet.store.reasons import HostFacts, latest_of
 from peer.fleet.store.refusal import NoRoom
 from peer.fleet.store.reserve import Reserve, reserve_of
 from peer.fleet.store.room import FOR_ROOM, Collected, Occasion, Room
+from peer.reading.checked_file import DamagedFile, PublishedFile
 from tracker_raft.errors import LocalError, NotFound
 from tracker_raft.protocol.reasons import Pressure, Reason
 

@@ -10,9 +10,9 @@ from dataclasses import field
 from peer.content.manifest import Manifest
 from peer.files.partial import current_umask
 from peer.files.scan import SourceFile
-from peer.fleet.store.checked_file import DamagedFile, PublishedFile
 from peer.fleet.store.disk import Disk
 from peer.fleet.store.file_times import is_marked, mark
+from peer.reading.checked_file import DamagedFile, PublishedFile
 from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system.descriptors import SHORT
 

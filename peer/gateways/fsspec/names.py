@@ -17,8 +17,8 @@ from peer.fleet.loads import LOADS
 from peer.fleet.own_changes import is_outdated, last_push, moment
 from peer.gateways.fsspec.scans import Scans
 from peer.gateways.holds import is_freed
+from peer.gateways.references import meanings
 from peer.node import Peer, opener_of
-from peer.reading.references import meanings
 from tracker_raft.errors import BadRequest, NotFound, P2PError
 from tracker_raft.protocol.commands import FileRecord, parse_content_hex
 from tracker_raft.support.bounded import drop_oldest

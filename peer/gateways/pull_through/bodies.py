@@ -14,13 +14,13 @@ from typing import Final, NoReturn
 from peer.files.destination import explained
 from peer.files.scan import Scanned
 from peer.fleet.store import ContentStore
-from peer.fleet.store.checked_file import DamagedFile, PublishedFile
 from peer.gateways.http.responses import OpenedFile
 from peer.gateways.pull_through.blob import Blob, WrongBytes, is_of_registry
 from peer.gateways.pull_through.fetch import FileFetch
 from peer.gateways.pull_through.meter import Meter
 from peer.gateways.pull_through.sent import SentPart
 from peer.origins.files import OriginError, OriginFile, TooSlow, read_all
+from peer.reading.checked_file import DamagedFile, PublishedFile
 from peer.reading.file import VerifiedFile
 from peer.reading.sources import StoredSource
 from peer.tasks import Cancel, interrupted_by, wait_for

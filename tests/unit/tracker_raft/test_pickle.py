@@ -16,10 +16,10 @@ import pytest
 import peer
 import tracker_raft
 from peer import FileEntry, Kind, Manifest, Symlink
-from peer.fleet.store.checked_file import DamagedFile, PublishedFile
 from peer.gateways.hub.listing import HubRefusal
 from peer.gateways.s3.calls import S3Error
 from peer.origins.oci.names import BadName
+from peer.reading.checked_file import DamagedFile, PublishedFile
 from peer.transfer.protocol.messages import Answered
 from tracker_raft import Address, ContentId, FileRecord, NewFile, PeerRecord, errors
 from tracker_raft.client.transport.dial import ConnectionLost

@@ -20,9 +20,9 @@ from typing import Final, Literal, NamedTuple
 
 from peer.content.manifest import FileEntry, Kind, parents_of
 from peer.files.scan import Scanned
-from peer.fleet.store.checked_file import DamagedFile, PublishedFile
 from peer.fleet.store.disk import Disk
 from peer.fleet.store.file_times import STORED_NS, is_marked
+from peer.reading.checked_file import DamagedFile, PublishedFile
 
 NEW: Final = ".new"
 """The suffix of the temporary name under which a version's path, or a file for it, is built."""

@@ -13,8 +13,8 @@ from machine_client import MachineClient
 
 from peer import Peer, node
 from peer.cli import group, piping
-from peer.fetching import window
 from peer.files.partial import allocated_bytes
+from peer.reading import window
 from peer.transfer.download.arriving import ArrivingFile
 
 PIECE = 512 * 1024

@@ -10,7 +10,7 @@ from origins.origin_world import NAME, quick_world
 
 from peer import Kind, Peer, node
 from peer.cli import group
-from peer.fetching.folders import kind_of
+from peer.fetching.destinations import kind_of
 from peer.files.scan import scan
 from tracker_raft.errors import BadRequest, LocalError
 from tracker_raft.protocol.commands import FileRecord

@@ -14,10 +14,10 @@ from waiting import LIMIT_S, wait_until
 from peer import Cancelled, NoSource, Peer
 from peer.fetching import left_partials, moving_on
 from peer.fetching.resolver import Resolver
-from peer.fetching.streaming import stream
-from peer.fetching.window import WindowFile
 from peer.files.destination import part_path
 from peer.files.partial import if_abandoned
+from peer.reading.streaming import stream
+from peer.reading.window import WindowFile
 from peer.transfer.download.request import DownloadOptions, FetchRequest
 from tracker_raft.errors import NotTrusted
 

@@ -21,8 +21,9 @@ from waiting import LIMIT_S, wait_until
 from peer import Peer
 from peer.files.store import PieceFiles
 from peer.fleet.agent.bound import BoundNames
+from peer.gateways import lookups
 from peer.gateways.http.bound import BoundFiles
-from peer.reading import lookups, pieces
+from peer.reading import pieces
 from peer.transfer.download.connection import DownloadConnection
 from peer.transfer.download.downloader import Download
 from tracker_raft.errors import Forbidden, NoTracker

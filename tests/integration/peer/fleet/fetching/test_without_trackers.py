@@ -22,16 +22,15 @@ from peer_world import QUICK, small_pieces
 from waiting import wait_until
 
 from peer import Peer, following
-from peer.fetching import hedged, resolver
+from peer.fetching import hedged, resolver, short_ids
 from peer.files import local_copy
 from peer.fleet.agent_socket import location as agent_location
 from peer.fleet.agent_socket import silence
 from peer.fleet.agent_socket.connection import AgentFailed, AgentSilent, LocalAgent
-from peer.fleet.fetching import short_ids
 from peer.fleet.store import ContentStore
-from peer.fleet.store.checked_file import PublishedFile
 from peer.fleet.store.local.bindings import ARRIVAL_S, Bindings
 from peer.fleet.store.local.location import advertised
+from peer.reading.checked_file import PublishedFile
 from tracker_raft.client import TrackerClient
 from tracker_raft.cluster import Cluster
 from tracker_raft.errors import (

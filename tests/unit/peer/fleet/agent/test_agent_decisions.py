@@ -27,8 +27,8 @@ from peer.fleet.agent.plan import (
 )
 from peer.fleet.agent.protection import to_keep
 from peer.fleet.agent.reports import failure_report, in_turn, progress_report
+from peer.gateways.references import divisions
 from peer.progress import AgentProgress, Progress
-from peer.reading.references import divisions
 from tracker_raft.fleet.protocol.agents import MESSAGE_BYTES_MAX, REPORTS_MAX, check_report
 
 OLD, NEW, OTHER = b"1" * 32, b"2" * 32, b"3" * 32

@@ -12,7 +12,8 @@ from fleet.content_store_driver import check_store, put, random_file
 from store_driver import PIECE, listing, make_tree
 
 from peer.files.scan import scan
-from peer.fleet.store import ContentStore, checked_file, copying
+from peer.fleet.store import ContentStore, copying
+from peer.reading import checked_file
 from tracker_raft.errors import LocalError, NotFound
 
 

@@ -13,7 +13,8 @@ from store_driver import PIECE, listing, make_tree
 
 from peer.content.manifest import content_id
 from peer.files.scan import scan
-from peer.fleet.store import ContentStore, checked_file, copying
+from peer.fleet.store import ContentStore, copying
+from peer.reading import checked_file
 from tracker_raft.errors import Damaged, LocalError
 
 

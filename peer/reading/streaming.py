@@ -18,15 +18,15 @@ from typing import Final
 
 from peer.content.file_filter import select_files
 from peer.content.manifest import Kind, Manifest
+from peer.fetching.destinations import kind_of
 from peer.fetching.fetcher import Fetcher
-from peer.fetching.folders import kind_of
 from peer.fetching.sources import Sources
-from peer.fetching.window import INCOMPLETE, WindowFile
 from peer.fleet.fetching.agent_file import open_through
 from peer.fleet.fetching.bad_releases import warn_of_bad_release
 from peer.fleet.fetching.stored_file import StoredFileReader
 from peer.progress import Fetched, Progress
 from peer.reading.file_object import SeekableFile, VersionFile, buffered
+from peer.reading.window import INCOMPLETE, WindowFile
 from peer.tasks.foreign import cancelled_after
 from peer.transfer.download.downloader import Cancelled, NoSource
 from peer.transfer.download.request import FetchRequest, ResolvedRequest
