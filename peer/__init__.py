@@ -27,8 +27,8 @@ Read the core in this order, from the lowest layer up:
 * :mod:`.trackers` is the one interface to the trackers.
 * :mod:`.files` reads the files that a user shares, and writes those that a download brings.
 * :mod:`.transfer` moves pieces between peers.
-* :mod:`.reading` reads verified parts of files for ``peer.open`` and the gateways.
 * :mod:`.fetching` resolves a name and chooses where its bytes come from.
+* :mod:`.reading` reads verified parts of files for ``peer.open`` and the gateways.
 * :mod:`.node` puts a :class:`Peer` together.
 * :mod:`.api` has :func:`share`, :func:`fetch` and the other functions. :mod:`.following` keeps a
   destination at the newest version.

@@ -26,7 +26,7 @@ from peer.fetching.cancelling import cancellable, either
 from peer.fetching.fetcher import Fetcher
 from peer.fetching.left_partials import clear_left_partials
 from peer.fetching.resolver import Resolved, Resolver
-from peer.fetching.sources import Sources
+from peer.fetching.sources import Sources, is_limited
 from peer.files import scan
 from peer.files.listing import list_path
 from peer.files.resume import LocalPieces
@@ -35,14 +35,15 @@ from peer.files.shareable import check_each
 from peer.fleet.delta.host_store import HostStore
 from peer.fleet.fetching.bad_releases import has_halted, warn_of_bad_release
 from peer.fleet.fetching.host import Host
+from peer.fleet.fetching.source import AgentAndStore
 from peer.fleet.following import fork_hooks  # noqa: F401 it registers them before the program's
 from peer.following.follower import Following
 from peer.limits import PeerLimits
-from peer.origins.known import KnownOrigins
+from peer.origins.source import OriginSource
 from peer.progress import Fetched, Progress
 from peer.support.collector import close_outside_collector
 from peer.support.counters import FetchCounters
-from peer.support.lifetime import managed, weakly
+from peer.support.lifetime import managed
 from peer.tasks import Cancel, Scope
 from peer.trackers import Trackers, adapted, native
 from peer.transfer.announce.file_monitor import INTERVAL_S
@@ -107,7 +108,6 @@ if TYPE_CHECKING:
     from peer.fleet.store import ContentStore
     from peer.following.options import HasHalted
     from peer.origins.fetching import Read
-    from peer.origins.lingering import Lingering
     from peer.reading.file_object import VersionFile
     from peer.reading.index import Index
     from peer.reading.opening import Opener
@@ -218,7 +218,6 @@ class Peer:
     trackers: Trackers
     host: Host
     sources: Sources
-    _lingering: Lingering | None = None
     _selecting: tuple[str, ...] = ()
     """The options that the commands in its errors get, as for its client."""
 
@@ -304,6 +303,8 @@ class Peer:
             raise
         host = self.host = Host(meant.agent, self.trackers, usual_agent)
         self._resolver = Resolver(self.trackers, signed_by, host, self.scope)
+        local = self._local = AgentAndStore(host, meant.agent, self.trackers, is_limited(limits))
+        self._origins = OriginSource(self.trackers, meant.origins, self._service, local, self.scope)
         sources = self.sources = Sources(
             self.id,
             meant,
@@ -313,11 +314,12 @@ class Peer:
             tls,
             self._service,
             self._fetches,
-            host,
             PeerPool(limits, tls),
-            KnownOrigins(self.trackers, meant.origins, self.scope),
+            host,
+            local,
+            self._origins,
         )
-        self._fetcher = Fetcher(self._resolver, sources, weakly(self.publish_read))
+        self._fetcher = Fetcher(self._resolver, sources)
         self._openers: dict[int, Opener] = {}
 
     def _serve_http(self, bind: str) -> PeerMonitoring:
@@ -1235,10 +1237,12 @@ class Peer:
         destination. Serve the result by :meth:`publish_read`. None: the name has no origin, or is
         published by now.
         """
+        from peer.origins.bound_names import read_origin  # only agents call this
+
         options = DownloadOptions(on_manifest=on_manifest)
         with cancellable(cancel, None, self._closing) as (token, _):
             request = FetchRequest(name, options, seed=True, cancel=token, on_start=on_start)
-            return self._fetcher.read_origin(request, place)
+            return read_origin(self._fetcher, request, place)
 
     @_ends_at_close()
     def publish_read(
@@ -1250,14 +1254,7 @@ class Peer:
     ) -> None:
         """Serve the files that were read from an origin, which now lie at ``scanned``, and publish
         them as ``name``. Errors of the trackers pass through."""
-        from peer.origins.lingering import Lingering
-        from peer.origins.publishing import publish_read
-
-        if self._lingering is None:
-            self._lingering = Lingering(self._service, self.trackers, self.scope)
-        publish_read(
-            self.trackers, self._service, self._lingering, name, read, scanned, on_withdrawn
-        )
+        self._origins.publish(name, read, scanned, on_withdrawn)
 
     @property
     def fetcher(self) -> Fetcher:
@@ -1307,14 +1304,13 @@ class Peer:
     def _close(self) -> None:
         if self._monitoring is not None:
             self._monitoring.close()
-        if self._lingering is not None:
-            self._lingering.close()
+        self._origins.stop_serving()
         if (opener := self._openers.pop(self._process, None)) is not None:
             opener.release()
         self._service.close()
         self.scope.close()
         self.sources.pool.close()
-        self.sources.origins.spools.clear()
+        self._origins.known.spools.clear()
         self._close_trackers()
 
     def _close_trackers(self) -> None:
@@ -1371,13 +1367,18 @@ def fetcher_of(peer: Peer) -> Fetcher:
     return peer._fetcher
 
 
+def agent_and_store_of(peer: Peer) -> AgentAndStore:
+    """Return what gives ``peer`` the files of its host."""
+    return peer._local
+
+
 def opener_of(peer: Peer) -> Opener:
     """Return what opens the files of ``peer`` in this process. A forked process gets its own,
     because it cannot use the threads of its parent."""
     if (opener := peer._openers.get(os.getpid())) is None:
         from peer.reading.opening import Opener  # most programs open nothing
 
-        made = Opener(peer._fetcher)
+        made = Opener(peer._fetcher, peer._local)
         if (opener := peer._openers.setdefault(os.getpid(), made)) is not made:
             made.close()
     return opener

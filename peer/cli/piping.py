@@ -17,7 +17,7 @@ import click
 from peer.cli.display import ProgressDisplay
 from peer.cli.options import STANDARD_OUTPUT, naming_timeout
 from peer.cli.status_files import StatusFile
-from peer.node import Peer, fetcher_of
+from peer.node import Peer, agent_and_store_of, fetcher_of
 from peer.progress import Progress
 from peer.reading.streaming import Write, stream
 from peer.reading.window import INCOMPLETE
@@ -65,7 +65,7 @@ def pipe(peer: Peer, request: FetchRequest) -> None:
             if show is not None:
                 show(moment)
 
-        stream(fetcher_of(peer), replace(request, progress=report), write)
+        stream(fetcher_of(peer), agent_and_store_of(peer), replace(request, progress=report), write)
     if terminal is not None:
         terminal.show(memoryview(b""), is_last=True)
 

@@ -23,9 +23,11 @@ The steps of a fetch
 Modules, in reading order
 -------------------------
 * :mod:`fetcher` runs the steps.
-* :mod:`resolver` is step 1. :mod:`hedged` asks the trackers when time is short.
-* :mod:`folders` decides whether a single file goes into a folder at the destination.
+* :mod:`resolver` is step 1. :mod:`hedged` asks the trackers when time is short, and
+  :mod:`short_ids` completes the start of a content id.
+* :mod:`destinations` chooses the path that gets the version.
 * :mod:`sources` is step 2, and builds the download.
+* :mod:`interfaces` defines what steps 1 and 2 can use of an agent, a store and an origin.
 * :mod:`seeds` serves the files after step 5, until the caller closes the result.
 * :mod:`followed` finds out which files at the destination a follower may replace.
 * :mod:`moving_on` repeats steps 2 to 5 with a newer version, if nobody serves the first any more.
@@ -33,8 +35,6 @@ Modules, in reading order
 * :mod:`left_partials` clears up after the fetches of other versions.
 * :mod:`cancelling` turns the ``cancel=`` argument into the token that all steps use, and
   :mod:`work` ends the calls of a peer that closes.
-* :mod:`opening` replaces steps 2 to 5 for a program that reads one file in place.
-* :mod:`streaming` replaces them for a caller that takes one file's bytes in order, and keeps none.
-  From peers, they pass through a :mod:`window`.
-* :mod:`reader_backend` gives :mod:`peer.reading` the steps that it needs.
+
+:mod:`peer.reading` replaces steps 2 to 5 for a caller that reads one file, and keeps none.
 """

@@ -1,4 +1,4 @@
-"""Decides whether a version goes into the folder that a request names.
+"""Chooses the path that gets a version, above all where the request names a folder.
 
 Rules
 -----
@@ -13,19 +13,107 @@ from __future__ import annotations
 
 import os
 import shlex
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
 from peer.content.manifest import LIMITS, FileEntry, Kind, Manifest
 from peer.content.pieces import HASH_BYTES
-from peer.files.destination import asked_name, check_kind, place_for
-from peer.transfer.download.request import FetchRequest, ResolvedRequest
-from tracker_raft.errors import BadRequest
+from peer.fetching.resolver import Resolver
+from peer.fetching.sources import Sources
+from peer.files.destination import INTO, Occupied, asked_name, check_kind, place_for
+from peer.files.local_copy import LocalCopy
+from peer.files.written import WrittenVersions
+from peer.transfer.download.request import FetchRequest, Resolved, ResolvedRequest
+from tracker_raft.errors import BadRequest, P2PError
 from tracker_raft.protocol.commands import FileRecord
 
 FRAME_BYTES_MAX: Final = 128
 """The most bytes that the manifest of a single file has besides its hashes."""
+ASK_S: Final = 2.0
+
+
+class Destinations:
+    """Chooses the destinations for the fetches of one peer. Any thread may use it."""
+
+    def __init__(self, resolver: Resolver, sources: Sources) -> None:
+        self._resolver, self._sources = resolver, sources
+        self._followed: dict[Path, WrittenVersions] = {}
+
+    def choose(self, request: FetchRequest, found: Resolved) -> ResolvedRequest:
+        """Return the request with its content and the path that gets it."""
+        content, record = found.content, found.record
+        may_ask = record is None and request.is_local and not request.offline
+        if may_ask and needs_name(request):
+            record = self._resolver.record_of(request, content)
+        place = place_for(request.dest, request.name, record, update=request.options.update)
+        wanted = request.resolved(content, record, place)
+        if not self.meets_folder(request, place) or not self._goes_inside(wanted):
+            return wanted
+        if may_ask and record is None:
+            wanted = replace(wanted, record=self._resolver.record_of(request, content))
+        return into_folder(wanted)
+
+    def meets_folder(self, request: FetchRequest, place: Path) -> bool:
+        """Whether ``place`` is a directory, and not one that a follower has written."""
+        if request.will_move or request.options.local is not None:
+            return False  # an agent always passes the exact destination
+        return os.path.isdir(place) and not (request.follows and self.written(place).manifests)  # noqa: PTH112
+
+    def _goes_inside(self, request: ResolvedRequest) -> bool:
+        """Whether the version is a single file, which the folder at its destination must take."""
+        place, record = request.destination, request.record
+        if request.follows and not needs_name(request):
+            name = asked_name(request.name if record is None else record.name)
+            if name and self.written(place / name).manifests:
+                return True
+        if (kind := kind_of(record)) is not None:
+            return kind is Kind.FILE
+        copy = LocalCopy(place, request.content, record, request.stopped, request.progress)
+        if not self._sources.host.has(request.content) and copy.find() is not None:
+            return False  # the folder is the version, so no peer is needed
+        return self._sources.manifest(request).kind is Kind.FILE
+
+    def spare_folder(self, wanted: ResolvedRequest, given_up: list[ResolvedRequest]) -> None:
+        """Raise :class:`Occupied` if the version would replace a folder into which the same request
+        has put a single file. The name has become a directory then."""
+        if not self.meets_folder(wanted, wanted.destination) or needs_name(wanted):
+            return
+        name = asked_name(wanted.name)
+        if name is None or wanted.record is None:
+            return
+        inside = wanted.destination / name
+        was_file = any(one.destination == inside for one in given_up)
+        if not was_file and inside.is_file() and not wanted.offline:
+            with suppress(P2PError):
+                versions = self._sources.trackers.versions(wanted.record.name, deadline_s=ASK_S)
+                was_file = any(kind_of(one) is Kind.FILE for one in versions)
+        if was_file:
+            raise Occupied(
+                f"{wanted.record.name} was a single file in {wanted.destination}, and is a "
+                f"directory now, which would replace that whole folder; nothing was fetched. Move "
+                f"{inside} away, and use -o {shlex.quote(f'{wanted.destination}/')} (dest)"
+            )
+
+    def written(self, place: Path) -> WrittenVersions:
+        """Return the record of the versions that followers have written to ``place``."""
+        if (written := self._followed.get(place)) is None:
+            written = self._followed.setdefault(place, WrittenVersions(place))
+        written.load()
+        return written
+
+
+def with_remedy(error: Occupied, request: ResolvedRequest) -> Occupied:
+    """Fit the advice of an error to the way in which the request names its destination. Return the
+    error itself, or the one to raise in its place."""
+    if needs_name(request):  # the version has named this directory already
+        error.message = error.message.replace(f". {INTO}", "")
+        error.args = (error.message,)
+    if not borrows_name(request):
+        return error
+    itself = f"-o {shlex.quote(str(request.destination))}"
+    return Occupied(f"{error}. A content id also needs the path itself: {itself}")
 
 
 def has_size_of_file(manifest_bytes: int, size: int, piece_bytes: int) -> bool:

@@ -1,19 +1,21 @@
-"""Prepares the destination of a follower: finds out which of its files earlier versions wrote."""
+"""Fetches to the destination of a follower, where only what earlier versions wrote may change."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
 from peer.content.manifest import Manifest, content_id
-from peer.files.destination import exists, is_vacant
+from peer.fetching.sources import Sources
+from peer.files.destination import exists, explained, is_vacant
+from peer.files.keeping import recover
 from peer.files.listing import SourceFile
 from peer.files.scan import Scanned, scan
 from peer.files.written import KnownFiles, WrittenVersions
 from peer.progress import Fetched
-from peer.trackers import Trackers
 from peer.transfer.download.request import ResolvedRequest
 from tracker_raft.errors import LocalError, P2PError
 from tracker_raft.protocol.commands import ContentId, FileRecord
@@ -23,11 +25,27 @@ MANIFESTS_MAX = 5
 """A follower reads the file lists of at most this many earlier versions."""
 
 
-def recognise_earlier(
+def obtain_followed(
+    sources: Sources,
     request: ResolvedRequest,
     written: WrittenVersions,
-    trackers: Trackers,
-    manifest_of: Callable[[FileRecord], Manifest | None],
+    obtain: Callable[[ResolvedRequest], tuple[Scanned | None, Fetched]],
+) -> tuple[Scanned | None, Fetched]:
+    """Bring the content to a follower's destination with ``obtain``, unless it is there.
+    ``written`` is the record of that destination."""
+    place = request.destination
+    request = replace(request, options=replace(request.options, written=written))
+    _recognise_earlier(sources, request, written)
+    there = None if request.link else among_others(request, written)
+    files, fetched = there or obtain(request)
+    if fetched.already_there and files is not None:
+        with explained(f"write {place}"):
+            recover(place, files.manifest, written)
+    return files, fetched
+
+
+def _recognise_earlier(
+    sources: Sources, request: ResolvedRequest, written: WrittenVersions
 ) -> None:
     """Add to ``written`` the earlier versions of the name whose files may be at the destination.
     This is needed only if the destination has no such record yet."""
@@ -37,7 +55,7 @@ def recognise_earlier(
     earlier: list[FileRecord] = []
     with suppress(P2PError, OSError):
         if exists(place) and not is_vacant(place):
-            found = trackers.versions(request.record.name, deadline_s=ASK_S)
+            found = sources.trackers.versions(request.record.name, deadline_s=ASK_S)
             earlier = [one for one in reversed(found) if one.content != request.content]
     contents = {bytes(one.content) for one in earlier}
     for piece_bytes in {one.piece_bytes for one in earlier}:
@@ -48,8 +66,25 @@ def recognise_earlier(
                 return
     for record in earlier[:MANIFESTS_MAX] if place.is_dir() else ():
         with suppress(P2PError):
-            if not request.stopped() and (manifest := manifest_of(record)) is not None:
+            if (
+                not request.stopped()
+                and (manifest := _manifest_of(sources, request, record)) is not None
+            ):
                 written.add(manifest)
+
+
+def _manifest_of(
+    sources: Sources, request: ResolvedRequest, earlier: FileRecord
+) -> Manifest | None:
+    content = earlier.content
+    if (
+        not sources.host.has(content)
+        and not sources.trackers.peers(content, deadline_s=ASK_S).peers
+    ):
+        return None
+    return sources.manifest(
+        replace(request, content=content, record=earlier, stall_timeout_s=ASK_S)
+    )
 
 
 def _check_stop(request: ResolvedRequest, _done: int, _total: int) -> None:

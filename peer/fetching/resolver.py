@@ -3,14 +3,14 @@
 Rules
 -----
 * An id that the store has needs no tracker.
-* A name is looked up at the trackers. The host records each verified answer as a *binding*
-  (:mod:`peer.fleet.store.local.bindings`).
+* A name is looked up at the trackers. The host records each verified answer as a *binding*.
 * If the store has what a name meant last, the trackers get little time. Without an answer that
   binding is used, with a warning.
 * If the trackers refuse a name, the resolver raises their error and removes the binding.
-* A reference that is placed on this host with a limit means what its link gives
-  (:mod:`peer.fleet.store.local.link_history`), unless the request is ``fresh`` or the link has
-  lapsed (:mod:`peer.fleet.fetching.lapsed_links`).
+* A reference that is placed on this host with a limit means what its link gives, unless the request
+  is ``fresh`` or the link has lapsed.
+
+A host without a store has no bindings and no links, so only the look-up applies there.
 """
 
 from __future__ import annotations
@@ -25,8 +25,7 @@ from typing import Any, Final
 
 from peer.fetching import short_ids
 from peer.fetching.hedged import hedged_lookup
-from peer.fleet.fetching.host import Host
-from peer.fleet.store.local.bindings import Binding
+from peer.fetching.interfaces import Binding, HostRecords
 from peer.tasks import Scope
 from peer.trackers import Trackers
 from peer.transfer.download.request import FetchRequest
@@ -71,7 +70,7 @@ class Resolver:
     ``signed_by`` applies to requests that name no signer."""
 
     def __init__(
-        self, trackers: Trackers, signed_by: str | Sequence[str], host: Host, scope: Scope
+        self, trackers: Trackers, signed_by: str | Sequence[str], host: HostRecords, scope: Scope
     ) -> None:
         self._scope = scope
         self._trackers, self._signed_by, self._host = trackers, signed_by, host
@@ -126,7 +125,7 @@ class Resolver:
         meanwhile."""
         record, distrust = self._look_up(name, until_s), None
         try:
-            record = self._verified(record, name, request.signed_by, until_s)
+            record = self.verified(record, name, request.signed_by, until_s)
         except NotTrusted as error:
             distrust = error
         linked = None if request.fresh else self._host.linked(name, named=record)
@@ -200,7 +199,7 @@ class Resolver:
                 "a content id needs no signature; nothing was fetched. Omit --signed-by"
             )
         may_be_local = not _needs_trackers(request)
-        if request.offline or (may_be_local and self._host.store_with(content) is not None):
+        if request.offline or (may_be_local and self._host.has(content)):
             record = request.known or self._host.record_of(content)
             return Resolved(asked, content, record, is_local=True)
         return Resolved(asked, content, request.known or self.record_of(request, content))
@@ -314,20 +313,14 @@ class Resolver:
             )
 
     def verified(
-        self, record: FileRecord, asked: str, signed_by: str | Sequence[str]
+        self,
+        record: FileRecord,
+        asked: str,
+        signed_by: str | Sequence[str],
+        until_s: float | None = None,
     ) -> FileRecord:
         """Verify and return ``record``, or a newer one if the name has moved on meanwhile. See
         :meth:`peer.node.Peer.verified`."""
-        return self._verified(record, asked, signed_by, None)
-
-    def _verified(
-        self,
-        record: FileRecord | None,
-        asked: str,
-        signed_by: str | Sequence[str],
-        until_s: float | None,
-    ) -> FileRecord:
-        record = record or self._look_up(asked, until_s)
         for _ in range(REPLACED_MAX):
             try:
                 self.verify(record, asked, signed_by)

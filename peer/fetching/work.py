@@ -18,9 +18,9 @@ import logging
 import sys
 import threading
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager, nullcontext
+from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
 from functools import partial
-from typing import TYPE_CHECKING, Final, ParamSpec, TypeVar
+from typing import Final, ParamSpec, Protocol, TypeVar
 from weakref import WeakKeyDictionary
 
 from peer.support.collector import THREAD_NAME
@@ -33,9 +33,6 @@ from tracker_raft.errors import Busy, LocalError
 from tracker_raft.support.awaiting import Polls
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system.cancel import interrupted_by, interrupting
-
-if TYPE_CHECKING:
-    from peer.reading.file_object import SeekableFile
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -57,6 +54,16 @@ class PeerClosed(Cancelled, LocalError):
     """The peer was closed during the call."""
 
 
+class OpenFile(Protocol):
+    """A file of ``Peer.open``. :class:`peer.reading.file_object.SeekableFile` implements and
+    documents these members."""
+
+    @property
+    def closed(self) -> bool: ...
+    def guard(self, reading: Callable[[], AbstractContextManager[None]]) -> None: ...
+    def rest(self) -> None: ...
+
+
 class Work:
     """The calls and files of one peer in one process. Any thread may use it."""
 
@@ -67,7 +74,7 @@ class Work:
         """The thread of each running call."""
         self._callbacks: dict[object, int] = {}
         """The thread of each running callback."""
-        self._files = WeakKeyDictionary["SeekableFile", None]()
+        self._files = WeakKeyDictionary[OpenFile, None]()
         self._have_files_rested = False
         self._turn = threading.Lock()
         self._closer: int | None = None
@@ -135,7 +142,7 @@ class Work:
 
         return call
 
-    def adopt(self, file: SeekableFile) -> None:
+    def adopt(self, file: OpenFile) -> None:
         """Let the close end the running reads of ``file``, and what it fetches ahead."""
         self._files[file] = None
         file.guard(partial(self._reading, threading.Event()))

@@ -23,14 +23,15 @@ from peer.transfer.download.name_watch import check_followed
 from peer.transfer.download.request import FetchRequest
 from tracker_raft.errors import LocalError
 
-Owner = Callable[[], AbstractContextManager[FollowingPeer]]
+_Peer = TypeVar("_Peer", bound=FollowingPeer)
+Owner = Callable[[], AbstractContextManager[_Peer]]
 _Handover = TypeVar("_Handover", bound=Handover)
 
 
 def iterator(
     name: str,
     dest: str | os.PathLike[str] | None,
-    owner: Owner,
+    owner: Owner[FollowingPeer],
     cancel: threading.Event | None,
     **options: Any,
 ) -> Following:
@@ -51,9 +52,9 @@ def checked_for(peer: FollowingPeer, options: FollowOptions) -> FollowOptions:
 
 def run_follower(
     options: FollowOptions,
-    owner: Owner,
+    owner: Owner[_Peer],
     cancel: threading.Event | None,
-    deliver: Callable[[FollowingPeer, FollowOptions, _Handover, Cancel], None],
+    deliver: Callable[[_Peer, FollowOptions, _Handover, Cancel], None],
     handover: _Handover,
 ) -> None:
     """Do the work of a follower's thread. ``deliver`` gives versions to the handover, until its

@@ -2,6 +2,8 @@
 
 * :mod:`host`: :class:`~peer.gateways.host.HostAgent`, the agent with its gateways; read it first.
 * :mod:`access`: who may read through any of them.
+* :mod:`reader`: resolves names and opens files for them. :mod:`references` divides a path into a
+  name and a file, and :mod:`lookups` resolves such names a few at a time.
 * :mod:`http`: the agent's own HTTP interface.
 * :mod:`pull_through`: the core of the mirrors.
 * :mod:`hub`: a mirror of the Hugging Face Hub.

@@ -22,7 +22,6 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, NoReturn, Self
 
-from peer.fetching.reader_backend import ReaderBackend
 from peer.fleet.agent.agent import Agent
 from peer.fleet.agent.bound import BoundNames
 from peer.fleet.agent.ownership import listening_for_servers
@@ -36,10 +35,10 @@ from peer.gateways.http.interface import Interface
 from peer.gateways.http.worker_routes import with_workers
 from peer.gateways.hub.options import MirrorOptions
 from peer.gateways.oci.options import OciOptions
+from peer.gateways.reader import AgentReader
 from peer.gateways.s3.gateway import S3Gateway
 from peer.gateways.s3.options import S3Options
-from peer.node import Peer, fetcher_of
-from peer.reading.reader import Reader
+from peer.node import Peer, agent_and_store_of, fetcher_of
 from peer.support.http_thread import HttpThread
 from peer.trackers import Trackers, native
 from tracker_raft.fleet.switch_settings import (
@@ -140,7 +139,9 @@ class HostAgent:
                 store, peer, scope, on_event, wakeups=core.wakeups, unfinished=agent.unfinished
             )
             ends.callback(bound.close)
-            self._reader = reader = Reader(ReaderBackend(fetcher, bound.first), scope, core.fetches)
+            self._reader = reader = AgentReader(
+                fetcher, agent_and_store_of(peer), scope, store, core.fetches, bound.first
+            )
             interface = Interface(peer, store, core.fetches, bound, reader, scope)
             if mirror is not None or oci is not None:
                 # Imported here: the mirrors load urllib3, which other agents may never need.

@@ -10,10 +10,12 @@ import threading
 from collections.abc import Sequence
 from typing import Final
 
-from peer.reading.interfaces import Backend
+from peer.fetching.fetcher import Fetcher
 from peer.tasks import Cancel, Scope, Slots
-from peer.transfer.download.request import Resolved
+from peer.transfer.download.downloader import DownloadOptions
+from peer.transfer.download.request import FetchRequest, Resolved
 from tracker_raft.errors import Unavailable
+from tracker_raft.protocol.commands import parse_content_hex
 
 AT_ONCE_MAX: Final = 4
 
@@ -21,8 +23,8 @@ AT_ONCE_MAX: Final = 4
 class Lookups:
     """Resolves names, with a limit on how many look-ups run at once. Any thread may use it."""
 
-    def __init__(self, backend: Backend, scope: Scope) -> None:
-        self._backend, self._scope = backend, scope
+    def __init__(self, fetcher: Fetcher, scope: Scope) -> None:
+        self._fetcher, self._scope = fetcher, scope
         self._places = Slots(AT_ONCE_MAX)
         self._lock = threading.Lock()
         self._outage = Cancel(scope.cancel)
@@ -34,7 +36,7 @@ class Lookups:
         has_place = self._places.acquire(self._outage)
         silent = False
         try:
-            found = self._backend.resolve_first(names, fresh=fresh)
+            found = self._resolve(names, fresh)
             silent = found.is_local
             return found
         except Unavailable:
@@ -48,3 +50,10 @@ class Lookups:
                     self._outage = Cancel(self._scope.cancel)
             if has_place:
                 self._places.release()
+
+    def _resolve(self, names: Sequence[str], fresh: bool) -> Resolved:
+        offline = self._fetcher.sources.is_offline and not fresh
+        request = FetchRequest(names[0], DownloadOptions(), fresh=fresh, offline=offline)
+        if parse_content_hex(request.name) is not None:
+            return self._fetcher.resolver.resolve(request)
+        return self._fetcher.resolver.first(request, names)

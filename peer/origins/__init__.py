@@ -20,7 +20,7 @@ takes part in reading it.
   :mod:`address`: keeps a signed address; :mod:`waking`: cancels a request;
   :mod:`credentials`: passwords and tokens of this user.
 * :mod:`last_resort`: turns to a version's origin when no peer has it; :mod:`known`: keeps what this
-  peer has learned by hashing origins. Every peer imports these two, so they load no HTTP library.
+  peer has learned by hashing origins.
 * :mod:`whole`: reads without the swarm; :mod:`rereading`: reads a version whose copies are gone;
   :mod:`spool`: keeps the pieces that were hashed for that.
 * :mod:`attempts`: starts a read without the swarm over after a change.
@@ -33,7 +33,8 @@ takes part in reading it.
 * :mod:`publishing`: serves and publishes a name once its files are read.
 * :mod:`turns`: lets one host at a time do some work.
 * :mod:`lingering`: serves a complete content under the id of its draft.
-* :mod:`bound_names`: finds the content of a name that has only an origin.
+* :mod:`source`: what the fetches of a peer see of all this; :mod:`bound_names`: reads a name that
+  has only an origin for them. These and :mod:`known` load no HTTP library.
 * :mod:`pushing`: publishes the files at a URL; :mod:`api` has its functions, and :mod:`cli` the
   command ``publish``.
 """

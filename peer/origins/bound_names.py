@@ -1,60 +1,145 @@
-"""Finds the content of a name that is bound to an origin, so that every call can read it.
+"""Lets every call of a peer read a name that is bound to an origin.
 
-The agent reads the origin if one runs, so the host takes the files once. Otherwise this process
-hashes them, and sets them aside for its downloads (:mod:`peer.origins.known`).
+A fetch reads the origin together with other peers (:mod:`peer.origins.fetching`). Other calls need
+a content id first. The agent reads the origin for them if one runs, so the host takes the files
+once. Otherwise this process hashes them, and sets them aside for its downloads
+(:mod:`peer.origins.known`).
 """
 
 from __future__ import annotations
 
 import logging
 import math
-from collections.abc import Sequence
+import os
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING
 
-from peer.content.manifest import Manifest, content_id
-from peer.fetching.resolver import Resolver
+from peer.content.manifest import Manifest, content_id, piece_bytes_for
+from peer.fetching.destinations import has_size_of_file, place_of_file
+from peer.fetching.fetcher import Fetcher
 from peer.fetching.sources import Sources
-from peer.fleet.agent_socket.connection import AgentFailed
-from peer.fleet.fetching.through_agent import AgentFetch, NothingArrives
-from peer.transfer.download.downloader import Cancelled
+from peer.files.destination import place_for
+from peer.files.local_copy import LocalCopy
+from peer.fleet.fetching.source import AgentAndStore
+from peer.origins.known import KnownOrigins
+from peer.support.late_imports import NO_FORK
+from peer.transfer.download.downloader import Cancelled, Download, DownloadOptions
+from peer.transfer.download.interfaces import PieceSource
 from peer.transfer.download.request import FetchRequest, Resolved
 from peer.transfer.download.time_limits import MORE_TIME, for_agent
 from tracker_raft.client import OriginState
-from tracker_raft.errors import NotFound, P2PError, Unavailable
-from tracker_raft.protocol.commands import PIECE_BYTES_MIN, ContentId, FileRecord
+from tracker_raft.errors import NotFound, Unavailable
+from tracker_raft.protocol.commands import PIECE_BYTES_MIN, ContentId, FileRecord, parse_content_hex
 from tracker_raft.protocol.meta import origin_note
-from tracker_raft.support.system.cancel import Cancel
+from tracker_raft.support.system.cancel import Cancel, interrupting
 
-ASK_S: Final = 2.0
+if TYPE_CHECKING:
+    from peer.origins.fetching import Read
+    from peer.origins.given import GivenOrigin
 
 _log = logging.getLogger(__name__)
 
 
-def resolve_bound(
-    resolver: Resolver, sources: Sources, request: FetchRequest, *, only_by_agent: bool = False
-) -> Resolved | None:
-    """Read the origin of the request's name, and return what it has. None means that the name is
-    not bound, or that no agent has read it and ``only_by_agent`` is set."""
-    name, state = request.name, None
-    if not request.offline and "@" not in name:
-        with suppress(P2PError):
-            state = sources.trackers.origin(name, deadline_s=ASK_S).origin
-    if state is None or not state.url:
+def read_to_destination(fetcher: Fetcher, request: FetchRequest) -> Read | None:
+    """Fetch a name from its origin to the request's destination, or return None if it has none."""
+
+    def place_of(_draft: bytes) -> Path:  # the files have been listed by now
+        place = place_for(request.dest, request.name, None, update=request.options.update)
+        if fetcher.destinations.meets_folder(request, place):
+            state = fetcher.sources.trackers.origin(request.name).origin
+            if has_size_of_file(state.manifest_bytes, state.size, piece_bytes_for(state.size)):
+                return place_of_file(request, place, None)
+        return place
+
+    reuses = not request.follows and not request.options.include
+    return read_origin(fetcher, request, place_of, reuses=reuses)
+
+
+def read_origin(
+    fetcher: Fetcher,
+    request: FetchRequest,
+    place: Callable[[bytes], os.PathLike[str]],
+    given: GivenOrigin | None = None,
+    *,
+    reuses: bool = False,
+) -> Read | None:
+    """Fetch a name from its origin, or return None if it has none. With ``reuses``, the files
+    that another fetch has brought to the same place are accepted."""
+    name, sources = request.name, fetcher.sources
+    if "@" in name or parse_content_hex(name) is not None:
         return None
+    # Imported here: it loads libraries that others do not need.
+    from peer.origins.fetching import BoundFetch
+
+    def check_unsigned(draft: bytes) -> None:
+        unsigned = FileRecord(name, 1, ContentId(draft), 0, 1, PIECE_BYTES_MIN)
+        fetcher.resolver.check_unsigned(unsigned, request.signed_by)
+
+    def copy_of(draft: bytes) -> LocalCopy:
+        check_unsigned(draft)
+        return LocalCopy(Path(place(draft)), draft, None, request.stopped, request.progress)
+
+    def start(content: bytes, source: PieceSource) -> Download:
+        if given is None:
+            check_unsigned(content)
+        sources.service.start()  # what is read here must reach the others
+        resolved = request.resolved(content, None, Path(place(content)))
+        if request.follows:
+            options = replace(
+                resolved.options, written=fetcher.destinations.written(resolved.destination)
+            )
+            resolved = replace(resolved, options=options)
+        return sources.download(resolved, source=source)
+
+    def final() -> Manifest:
+        asked = FetchRequest(name, DownloadOptions(), signed_by=request.signed_by, fresh=True)
+        return fetcher.list_files(replace(asked, cancel=interrupting()))  # ends with the download
+
+    trackers, peer, allowed = sources.trackers, sources.peer, sources.settings.origins
+    cancel, until_s = request.cancel, request.options.until_s
+    return BoundFetch(
+        name,
+        trackers,
+        peer,
+        allowed,
+        start,
+        final,
+        cancel=cancel,
+        until_s=until_s,
+        timeout_s=request.stall_timeout_s if given is None else None,  # a mirror has its own
+        given=given,
+        copy_of=copy_of if reuses else None,
+        limits=[sources.pool.down],
+        replaces=request.options.update,
+    ).run()
+
+
+def resolve_bound(
+    fetcher: Fetcher,
+    local: AgentAndStore,
+    known: KnownOrigins,
+    request: FetchRequest,
+    state: OriginState,
+    *,
+    only_by_agent: bool,
+) -> Resolved | None:
+    """Read the origin of the request's name, and return what it has. None means that no agent has
+    read it and ``only_by_agent`` is set."""
+    name, resolver, sources = request.name, fetcher.resolver, fetcher.sources
     record = FileRecord(name, 1, ContentId(bytes(32)), 0, 1, PIECE_BYTES_MIN, meta=state.meta)
     resolver.check_unsigned(record, request.signed_by)
-    if (manifest := _by_agent(sources, request)) is not None:
+    if (manifest := _by_agent(local, request, sources.timeout_s(request))) is not None:
         with suppress(NotFound):  # the agent may have published it
             return resolver.resolve(request)
         record = _described(record, manifest)
         return Resolved(name, record.content, None if only_by_agent else record, is_local=True)
     if only_by_agent:
         return None
-    record = _hashed(sources, request, state, record)
+    record = _hashed(sources, known, request, state, record)
     return Resolved(name, record.content, record)
 
 
@@ -65,12 +150,16 @@ def _described(record: FileRecord, manifest: Manifest) -> FileRecord:
     return FileRecord(record.name, 0, ContentId(content_id(encoded)), *numbers, meta=record.meta)
 
 
-def _by_agent(sources: Sources, request: FetchRequest) -> Manifest | None:
-    if (agent := sources.agent(for_agent(sources.timeout_s(request)))) is None:
+def _by_agent(local: AgentAndStore, request: FetchRequest, timeout_s: float) -> Manifest | None:
+    if (agent := local.agent(for_agent(timeout_s))) is None:
         return None
+    with NO_FORK:  # they load the store
+        from peer.fleet.agent_socket.connection import AgentFailed
+        from peer.fleet.fetching.through_agent import AgentFetch, NothingArrives
+
     wanted = request.resolved(b"", None, Path(request.dest or request.name))
     patience_s = request.stall_timeout_s or math.inf  # the origin has limits of its own
-    fetch = AgentFetch(agent, wanted, lambda _: sources.download(wanted), patience_s)
+    fetch = AgentFetch(agent, wanted, patience_s)
     try:
         store, done = fetch.into_store()
     except NothingArrives:
@@ -87,7 +176,11 @@ def _by_agent(sources: Sources, request: FetchRequest) -> Manifest | None:
 
 
 def _hashed(
-    sources: Sources, request: FetchRequest, state: OriginState, record: FileRecord
+    sources: Sources,
+    known: KnownOrigins,
+    request: FetchRequest,
+    state: OriginState,
+    record: FileRecord,
 ) -> FileRecord:
     # Imported here: they load libraries that others do not need.
     from peer.origins.attempts import despite_changes
@@ -104,13 +197,13 @@ def _hashed(
 
     def hashed(files: Sequence[OriginFile], listed: Sequence[OriginFile]) -> FileRecord:
         note = origin_note(state.url, listing_id(listed))
-        for known in sources.origins.records() if all(o.is_pinned for o in files) else ():
-            if (known.name, known.origin_note) == (record.name, note):
-                return known
+        for earlier in known.records() if all(o.is_pinned for o in files) else ():
+            if (earlier.name, earlier.origin_note) == (record.name, note):
+                return earlier
         spool = Spool(None, sum(one.size for one in files))
         manifest = reader.manifest(files, sink=spool.put)
         found = replace(_described(record, manifest), origin_note=note)
-        sources.origins.add(found, manifest.encode(), spool)
+        known.add(found, manifest.encode(), spool)
         return found
 
     terms = sources.settings.origins, pause, [sources.pool.down], state.readers

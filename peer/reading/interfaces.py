@@ -1,76 +1,59 @@
-"""Defines what the reader needs of the layers above it.
+"""Defines what reading can use besides peers: the agent and the store of its host.
 
-The reader resolves names and starts downloads, but :mod:`peer.fetching` and
-:mod:`peer.fleet.agent`, which do that work, use the reader themselves. So they pass in objects with
-these interfaces, and imports run in one direction.
+:mod:`peer.assembly` passes in the object. On a host that has neither, it answers None, and files
+come from peers. Any thread may call it.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
-from concurrent.futures import Future
-from typing import Any, Protocol
+from collections.abc import Callable, Iterable
+from typing import Protocol
 
-from peer.content.manifest import Manifest
-from peer.fleet.store import ContentStore
+from peer.files.scan import Scanned, SourceFile
 from peer.progress import Fetched
-from peer.transfer.download.arriving import Demand
-from peer.transfer.download.downloader import Download
-from peer.transfer.download.request import FetchRequest, Resolved, ResolvedRequest
-from tracker_raft.protocol.commands import FileRecord
+from peer.reading.checked_file import PublishedFile
+from peer.reading.file_object import SeekableFile, VersionFile
+from peer.transfer.download.request import ResolvedRequest
+
+Direct = Callable[[float], SeekableFile]
+"""Opens a file from peers when the agent fails, given the time that was spent waiting for it."""
 
 
-class Backend(Protocol):
-    """The trackers, the store and the swarm, with the rights of one peer.
-    :class:`peer.fetching.reader_backend.ReaderBackend` implements it. Any thread may call it."""
+class Store(Protocol):
+    """The contents that this host keeps."""
 
-    @property
-    def is_offline(self) -> bool:
-        """Whether requests ask no tracker by default."""
+    def find(self, content: bytes) -> Scanned | None:
+        """Return a content, if all of it is here."""
 
-    @property
-    def own_store(self) -> ContentStore | None:
-        """The store of this peer, if it is an agent."""
+    def find_file(self, file: PublishedFile) -> SourceFile | None:
+        """Return the stored file that equals ``file``, if any content has it."""
 
-    def store_with(self, content: bytes) -> ContentStore | None:
-        """Return the store of this host, if it has all of ``content``."""
-
-    def resolve_first(self, names: Sequence[str], *, fresh: bool) -> Resolved:
-        """Resolve the first of these names that exists, and check its signature."""
-
-    def first_bound(self, names: Sequence[str]) -> Resolved | None: ...
-
-    def as_linked(self, records: Iterable[FileRecord]) -> Iterator[FileRecord]:
-        """Replace each record by the version that its name has on this host."""
-
-    def record_of(self, content: bytes) -> FileRecord | None:
-        """Return a version that has this content, or None if no name has it."""
-
-    def manifest(self, request: FetchRequest) -> Manifest:
-        """Get the manifest from the store or from peers."""
-
-    def download(self, request: ResolvedRequest, demand: Demand) -> Download:
-        """Make a download that requests only the pieces in ``demand``. The caller runs it."""
+    def check(self, files: Iterable[PublishedFile]) -> bool:
+        """Hash these files now, remove the damaged ones, and return whether all are intact."""
 
 
-class StoreFetch(Protocol):
-    """An agent's fetch of one content into its store."""
+class HostFiles(Protocol):
+    """The agent and the store of this host, as a source of single files. ``timeout_s`` is the
+    longest time without progress."""
 
-    @property
-    def done(self) -> Future[Fetched]:
-        """A future that completes when the content is in the store, or the fetch has failed."""
+    def store_with(self, content: bytes) -> Store | None:
+        """Return the store, if it has all of ``content``."""
 
-    def download(self) -> Download | None:
-        """Wait until the fetch has a download. Returns None if it ends without one."""
+    def open(
+        self,
+        request: ResolvedRequest,
+        path: str,
+        timeout_s: float,
+        direct: Direct,
+        *,
+        on_demand: bool,
+    ) -> VersionFile | None:
+        """Open a file through the agent, or in the store if no tracker has resolved the request."""
 
+    def open_for_stream(
+        self, request: ResolvedRequest, path: str, timeout_s: float, direct: Direct
+    ) -> VersionFile | None:
+        """Open a file through the agent, or else in the store."""
 
-class StoreFetches(Protocol):
-    """The running fetches of an agent. :class:`peer.fleet.agent.fetches.Fetches` implements and
-    documents these methods."""
-
-    def check_right(self, content: bytes) -> object: ...
-    def is_running(self, content: bytes) -> bool: ...
-    def get(self, content: bytes) -> StoreFetch | None: ...
-    def join(self, content: bytes, name: str) -> StoreFetch: ...
-    def leave(self, fetch: Any, *, linger_s: float) -> None:
-        """Record that the caller no longer needs ``fetch``, which :meth:`join` has returned."""
+    def warn_of_bad_release(self, request: ResolvedRequest, fetched: Fetched) -> None:
+        """Log a warning if the hosts have given up the version that was read."""

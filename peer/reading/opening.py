@@ -14,18 +14,14 @@ from typing import BinaryIO
 
 from peer.content.file_filter import NothingSelected
 from peer.fetching.fetcher import Fetcher
-from peer.fetching.reader_backend import ReaderBackend
 from peer.files.missing import NoSuchFile
-from peer.fleet.fetching.agent_file import open_through
-from peer.fleet.fetching.stored_file import StoredFileReader
 from peer.reading.file_object import FileObject, SeekableFile, VersionFile, buffered
 from peer.reading.index import Index, listing_of
+from peer.reading.interfaces import HostFiles
 from peer.reading.reader import Reader
 from peer.tasks import Scope
-from peer.tasks.foreign import cancelled_after
 from peer.transfer.download.downloader import DownloadOptions
 from peer.transfer.download.request import FetchRequest, ResolvedRequest
-from peer.transfer.download.time_limits import for_agent
 from tracker_raft.errors import BadArgument, NotFound
 from tracker_raft.support.system.at_exit import close_at_exit
 
@@ -38,9 +34,9 @@ class Opener:
     An open file may outlive its peer, so the reader ends when the peer and all files are closed.
     """
 
-    def __init__(self, fetcher: Fetcher) -> None:
-        self._sources, self._scope = fetcher.sources, Scope()
-        self._reader = Reader(ReaderBackend(fetcher), self._scope)
+    def __init__(self, fetcher: Fetcher, local: HostFiles) -> None:
+        self._sources, self._local, self._scope = fetcher.sources, local, Scope()
+        self._reader = Reader(fetcher, local, self._scope)
         self._lock, self._users = threading.Lock(), 1
         close_at_exit(self)
 
@@ -65,19 +61,12 @@ class Opener:
         return file
 
     def _open(self, request: ResolvedRequest, path: str, on_demand: bool) -> VersionFile:
-        content = request.content
-
         def direct(silent_s: float = 0.0) -> SeekableFile:
             return self._direct(self._sources.after_agent(request, silent_s), path, on_demand)
 
-        patience_s = for_agent(self._sources.timeout_s(request))
-        agent = None if request.offline else self._sources.agent(patience_s)
-        if agent is not None:
-            with cancelled_after(request.left_s) as late:
-                return open_through(agent, content, path, direct, on_demand=on_demand, late=late)
-        if request.is_local and (store := self._sources.host.store_with(content)) is not None:
-            return VersionFile(StoredFileReader(store, content, path))
-        return buffered(direct())
+        timeout_s = self._sources.timeout_s(request)
+        file = self._local.open(request, path, timeout_s, direct, on_demand=on_demand)
+        return buffered(direct()) if file is None else file
 
     def open_content(
         self, content: bytes, path: str, stall_timeout_s: float | None, *, on_demand: bool

@@ -1,23 +1,21 @@
-"""Resolves names, lists contents and opens their files, in an agent or in any program.
+"""Lists contents and opens their files.
 
 ::
 
-    found, path = reader.resolve("models/a@stable/config.json")
-    with reader.open(found.content, path) as file:
+    with reader.open(content, "config.json") as file:
         start = file.read(0, 1024)
 
 A caller wants some bytes of one file, and should not wait for the whole content. The reader takes
-the file from the first source that has it: the store, a running fetch into the store, or peers.
-When a source fails, the reader chooses again, and the open file goes on at the same position.
+the file from the store if that has it, and otherwise from peers. When a source fails, the reader
+chooses again, and the open file goes on at the same position.
 """
 
 from __future__ import annotations
 
-import logging
 import math
 import threading
-from collections.abc import Callable, Iterable, Iterator
-from contextlib import ExitStack, suppress
+from collections.abc import Callable
+from contextlib import ExitStack
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -25,23 +23,19 @@ from typing import Final
 
 from peer.content.file_filter import select_files
 from peer.content.manifest import Manifest
+from peer.fetching.fetcher import Fetcher
 from peer.files.scan import SourceFile
-from peer.fleet.fetching.keeping import BYTES_MIN, keep_file
-from peer.fleet.store import ContentStore
-from peer.gateways.lookups import Lookups
-from peer.gateways.references import meanings
 from peer.reading.checked_file import PublishedFile, repair
-from peer.reading.file import FileSource, VerifiedFile, linger_s
+from peer.reading.file import FileSource, VerifiedFile
 from peer.reading.index import Index
-from peer.reading.interfaces import Backend, StoreFetch, StoreFetches
+from peer.reading.interfaces import HostFiles, Store
 from peer.reading.on_demand import DemandSource, Downloads
-from peer.reading.sources import ArrivingSource, StoredSource, open_stored
-from peer.tasks import Cancel, Scope, result_of
+from peer.reading.sources import StoredSource, open_stored
+from peer.tasks import Cancel, Scope
 from peer.transfer.download.arriving import ArrivingFile, Demand, arrived_store
 from peer.transfer.download.downloader import Download, DownloadOptions
-from peer.transfer.download.request import FetchRequest, Resolved, ResolvedRequest
-from tracker_raft.errors import Busy, LocalError, NotFound, P2PError
-from tracker_raft.protocol.commands import FileRecord, parse_content_hex
+from peer.transfer.download.request import FetchRequest, ResolvedRequest
+from tracker_raft.errors import NotFound, P2PError
 from tracker_raft.support.bounded import put_newest
 from tracker_raft.support.structs import dataclass
 
@@ -49,14 +43,10 @@ INDEXES_MAX: Final = 16
 """The most contents whose lists of files are cached. A data set may have a million files, which are
 read one by one."""
 LISTING_LOCKS: Final = 256
-REFUSED_S: Final = 60.0
-"""How long the files of a directory are read from peers after the store could not take it."""
-
-_log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
-class _Wanted:
+class Wanted:
     """The arguments of :meth:`Reader.open`."""
 
     content: bytes
@@ -67,28 +57,33 @@ class _Wanted:
     linger: bool
     request: FetchRequest
 
+    def lasting(self) -> Wanted:
+        """Return these arguments without their deadline, for a file that is already open."""
+        options = replace(self.request.options, until_s=None, silent_s=0.0)
+        return replace(self, request=replace(self.request, options=options))
+
 
 @dataclass(slots=True)
 class _Known:
     index: Index
-    store: ContentStore | None = None
+    store: Store | None = None
     """The store that had the content at the last check, or None."""
     refused_until_s: float = -math.inf
+    """Until when the store is not asked again to take the content."""
 
 
 class Reader:
-    """Reads with the rights of ``backend``. Any thread may use it until ``scope`` closes.
-
-    An agent also passes its ``fetches``, so that the reader can bring contents into the store. The
+    """Reads with the rights of ``fetcher``. Any thread may use it until ``scope`` closes. The
     methods raise what trackers and fetches raise.
+
+    ``scratch`` is the directory for the data of downloads, instead of that for temporary files.
     """
 
-    def __init__(self, backend: Backend, scope: Scope, fetches: StoreFetches | None = None) -> None:
-        self._backend, self._fetches, self._cancel = backend, fetches, scope.cancel
-        self._now_s = scope.now_s
-        self._scope, self._keeping, store = scope, set[bytes](), backend.own_store
-        self._lookups = Lookups(backend, scope)
-        self._downloads = Downloads(scope, store.directory if store and fetches else None)
+    def __init__(
+        self, fetcher: Fetcher, local: HostFiles, scope: Scope, scratch: Path | None = None
+    ) -> None:
+        self._fetcher, self._local, self._cancel = fetcher, local, scope.cancel
+        self._downloads = Downloads(scope, scratch)
         self._lock = threading.Lock()
         self._known: dict[bytes, _Known] = {}
         """The cached index of each content, the most recently used last."""
@@ -98,37 +93,6 @@ class Reader:
         self._finding = [threading.Lock() for _ in range(LISTING_LOCKS)]
         """The locks that let simultaneous callers search the store only once. They are separate
         from ``_listing``, so that the search never waits for peers."""
-
-    # -- names ------------------------------------------------------------------------------------
-
-    def resolve(
-        self, text: str, *, fresh: bool = False, or_bound: bool = False
-    ) -> tuple[Resolved, str]:
-        """Resolve ``NAME[@TAG][/PATH]`` or ``ID[/PATH]`` to a content and a path in it. With
-        ``fresh``, fail without trackers rather than use the last known version. With ``or_bound``,
-        a name that is bound to an origin is read there first."""
-        paths = meanings(text)
-        for name, path in paths.items():
-            if (content := parse_content_hex(name)) is not None:
-                return Resolved(name, content, None), path
-        with suppress(NotFound):
-            if paths:
-                found = self._lookups.first(list(paths), fresh=fresh)
-                return found, paths[found.asked]
-        if or_bound and (bound := self._backend.first_bound([*paths])):
-            return bound, paths[bound.asked]
-        raise NotFound(
-            f"nothing is published as {text[:200]!a}, nor as a part of it; 'p2p-cluster ls' lists "
-            f"the names"
-        )
-
-    def look_up(self, name: str, *, fresh: bool = False) -> Resolved:
-        """Resolve a name without a path to its content. ``fresh`` works as in :meth:`resolve`."""
-        return self._lookups.first([name], fresh=fresh)
-
-    def as_linked(self, records: Iterable[FileRecord]) -> Iterator[FileRecord]:
-        """Replace each record by the version that its name resolves to on this host."""
-        return self._backend.as_linked(records)
 
     # -- contents ---------------------------------------------------------------------------------
 
@@ -141,27 +105,6 @@ class Reader:
             known = self._recall(content) or self._in_store(content)
             return (known or self._remember(content, self._manifest(content, request))).index
 
-    def is_here(self, content: bytes) -> bool:
-        """Return whether ``content`` is in the store, or is being fetched into it."""
-        return self._is_fetched(content) or self.is_stored(content)
-
-    def is_stored(self, content: bytes) -> bool:
-        return self._in_store(content) is not None
-
-    def has_names_below(self, prefix: str) -> bool:
-        """Return whether the agent's store has a version whose name begins with ``prefix``."""
-        store = self._backend.own_store
-        stored = () if store is None else store.snapshot().stored.values()
-        return any(name.startswith(prefix) for one in stored for name in one.names)
-
-    def has_all_files(self, content: bytes) -> bool:
-        """Return whether the agent's store has all files of ``content``, perhaps as parts of other
-        contents."""
-        manifest, store = self.index(content).manifest, self._backend.own_store
-        return store is not None and all(
-            store.pieces.find_file(entry, manifest.piece_bytes) for entry in manifest.files
-        )
-
     def stored(self, content: bytes, path: str) -> tuple[SourceFile, PublishedFile] | None:
         """Return where the store has a file, and what it must contain. None means that the content
         is not in the store."""
@@ -169,7 +112,7 @@ class Reader:
             if (known := self._in_store(content)) is None or (store := known.store) is None:
                 break
             file = PublishedFile(known.index.file(path), known.index.manifest.piece_bytes)
-            if (source := store.pieces.find_file(file.entry, file.piece_bytes)) is not None:
+            if (source := store.find_file(file)) is not None:
                 return source, file
             self.removed(content)
         return None
@@ -182,7 +125,7 @@ class Reader:
     def _in_store(self, content: bytes) -> _Known | None:
         if (known := self._recall(content)) is not None and known.store is not None:
             return known
-        if (store := self._backend.store_with(content)) is None:
+        if (store := self._local.store_with(content)) is None:
             return None
         with self._finding[content[0]]:
             if (known := self._recall(content)) is None or known.store is None:
@@ -205,24 +148,17 @@ class Reader:
             return known
 
     def _manifest(self, content: bytes, request: FetchRequest | None) -> Manifest:
-        if self._fetches is not None and (fetch := self._fetches.get(content)) is not None:
-            with suppress(P2PError):  # it has ended without; peers may still have the manifest
-                if (download := fetch.download()) is not None:
-                    return arrived_store(download, cancel=self._cancel).manifest
         self._check_right(content)
         request = replace(request or self._request(content), name=content.hex())
-        return self._backend.manifest(request)
+        return self._fetcher.list_files(request)
 
     def _request(self, content: bytes) -> FetchRequest:
-        offline = self._backend.is_offline
+        offline = self._fetcher.sources.is_offline
         return FetchRequest(content.hex(), DownloadOptions(), cancel=self._cancel, offline=offline)
 
     def _check_right(self, content: bytes) -> None:
-        if self._fetches is not None:
-            self._fetches.check_right(content)
-
-    def _is_fetched(self, content: bytes) -> bool:
-        return self._fetches is not None and self._fetches.is_running(content)
+        """Raise if ``content`` must not be fetched. A program needs no check besides that of the
+        peers, because it reads only for itself."""
 
     # -- files ------------------------------------------------------------------------------------
 
@@ -240,16 +176,15 @@ class Reader:
         """Open the file ``path``, which is ``""`` for a content that is one file. Raises
         :class:`NotFound`.
 
-        With ``keep``, an agent fetches the whole content into its store meanwhile, under ``name``.
-        For a directory it goes on to the end once a caller has read what it wanted. A directory
-        that the store cannot take is read as without ``keep``.
+        ``keep`` asks to store the whole content meanwhile, under ``name``. Only the reader of an
+        agent can do that.
 
         With ``eager``, all of the file is requested at once, not only what is read. With
         ``linger``, the download waits a while for another reader. ``request`` gives the limits, and
         its deadline applies to opening.
         """
         request = request or self._request(content)
-        wanted = _Wanted(content, path, keep, name, eager, linger, request)
+        wanted = Wanted(content, path, keep, name, eager, linger, request)
         cancel = self._cancel if request.cancel is None else Cancel(self._cancel, request.cancel)
         try:
             return VerifiedFile(self._source(wanted, cancel), self._cancel)
@@ -258,150 +193,47 @@ class Reader:
                 select_files(known.index.manifest, request.options.include)  # names what it has
             raise
 
-    def source(self, content: bytes, path: str, cancel: Cancel) -> FileSource:
-        """Return the source of a file's pieces that :meth:`open` would use with ``keep``."""
-        request = self._request(content)
-        return self._source(_Wanted(content, path, True, "", False, True, request), cancel)
-
-    def _source(self, wanted: _Wanted, cancel: Cancel) -> FileSource:
+    def _source(self, wanted: Wanted, cancel: Cancel) -> FileSource:
         if (stored := self._from_store(wanted)) is not None:
             return stored
         if (known := self._recall(wanted.content)) is not None:
             known.index.number(wanted.path)  # a wrong path begins no transfer
-        is_refused = known is not None and self._now_s() < known.refused_until_s
-        keeps = wanted.keep and not is_refused
-        if self._fetches is not None and (keeps or self._is_fetched(wanted.content)):
-            try:
-                return self._from_fetch(self._fetches, wanted, cancel)
-            except (LocalError, Busy) as error:
-                if not wanted.path or cancel.is_set():
-                    raise
-                _log.warning("%s; reading %r without storing it", error, wanted.path)
-            source = self._from_peers(wanted, cancel)
-            if (known := self._recall(wanted.content)) is not None:
-                known.refused_until_s = self._now_s() + REFUSED_S
-            return source
-        return self._equal_file(wanted) or self._from_peers(wanted, cancel)
+        return self._unstored(wanted, cancel)
 
-    def _equal_file(self, wanted: _Wanted) -> FileSource | None:
-        """Return the wanted file if the agent's store has it under another content."""
-        if (store := self._backend.own_store) is None or not (
-            known := self._recall(wanted.content)
-        ):
-            return None
-        file = PublishedFile(known.index.file(wanted.path), known.index.manifest.piece_bytes)
-        found = store.pieces.find_file(file.entry, file.piece_bytes)
-        if found is None or (fd := open_stored(found)) is None:
-            return None
+    def _unstored(self, wanted: Wanted, cancel: Cancel) -> FileSource:
+        """Return the source for a file of a content that is not in the store."""
+        return self._from_peers(wanted, cancel)
 
-        def instead(_damage: P2PError, cancel: Cancel) -> FileSource:
-            store.check([file])
-            return self._from_peers(_lasting(wanted), cancel)
-
-        return StoredSource(fd, file, instead)
-
-    def _keep_and_leave(
-        self, file: ArrivingFile, reopen: Callable[[], FileSource], leave: Callable[[], object]
-    ) -> None:
-        """Leave a download. An agent first stores the file, if all of it has arrived."""
-        store, key = self._backend.own_store, file.entry.hashes
-        with self._lock:
-            keeps = (
-                store and file.size >= BYTES_MIN and file.is_complete and key not in self._keeping
-            )
-            self._keeping.update([key] if keeps else ())
-
-        def keep(store: ContentStore) -> None:
-            try:
-                with VerifiedFile(reopen(), self._cancel) as opened:
-                    keep_file(store, PublishedFile(file.entry, file.piece_bytes), opened)
-            finally:
-                self._keeping.discard(key)
-
-        with suppress(P2PError):  # the agent is closing
-            if store and keeps:
-                self._scope.spawn("agent-keep", partial(keep, store))
-                return
-        leave()
-
-    def _from_store(self, wanted: _Wanted) -> FileSource | None:
+    def _from_store(self, wanted: Wanted) -> FileSource | None:
         for _ in range(2):  # after a failure, the store has a closer look
             if (found := self.stored(wanted.content, wanted.path)) is None:
                 break
             if (fd := open_stored(found[0])) is not None:
-                return StoredSource(fd, found[1], partial(self._repair, wanted, found[1], None))
+                return StoredSource(fd, found[1], partial(self._repair, wanted, found[1]))
             self.removed(wanted.content)
         return None
 
     def _repair(
-        self,
-        wanted: _Wanted,
-        file: PublishedFile,
-        fetch: StoreFetch | None,
-        damage: P2PError,
-        cancel: Cancel,
+        self, wanted: Wanted, file: PublishedFile, damage: P2PError, cancel: Cancel
     ) -> FileSource:
         """Fetch a stored file again after it gave wrong bytes, and return the new source. The file
         leaves the store if a second check confirms the damage."""
         content = wanted.content
-        if fetch is not None:
-            result_of(fetch.done, cancel)  # it counts on that file, so another one must follow
 
         def discard() -> None:
-            if (store := self._backend.store_with(content)) is not None:
+            if (store := self._local.store_with(content)) is not None:
                 store.check([file])
             self.removed(content)
 
         return repair(
             damage,
             discard=discard,
-            fetch_again=partial(self._source, replace(_lasting(wanted), keep=True), cancel),
+            fetch_again=partial(self._source, replace(wanted.lasting(), keep=True), cancel),
             warning=f"content {content.hex()[:16]}: {damage}; fetching it again",
             failures=(P2PError,),
         )
 
-    def _from_fetch(self, fetches: StoreFetches, wanted: _Wanted, cancel: Cancel) -> FileSource:
-        fetch = fetches.join(wanted.content, wanted.name)
-
-        def leave(complete: bool) -> None:
-            to_the_end = complete and wanted.keep and wanted.path
-            fetches.leave(fetch, linger_s=math.inf if to_the_end else linger_s(complete))
-
-        with ExitStack() as ends:
-            ends.callback(leave, complete=False)
-            if (source := self._arriving(fetch, wanted, leave, cancel)) is not None:
-                ends.pop_all()
-                return source
-            result_of(fetch.done, cancel)  # raises the reason, unless nothing was missing
-        return self._after_fetch(wanted, cancel)
-
-    def _arriving(
-        self, fetch: StoreFetch, wanted: _Wanted, leave: Callable[[bool], object], cancel: Cancel
-    ) -> FileSource | None:
-        """Return a source that reads the wanted file while ``fetch`` runs. None means that the
-        fetch has ended without a manifest."""
-        if (download := fetch.download()) is None:
-            return None
-        try:
-            manifest = arrived_store(download, cancel=cancel).manifest
-        except P2PError:
-            return None
-        entry = self._remember(wanted.content, manifest).index.file(wanted.path)
-        file, store = PublishedFile(entry, manifest.piece_bytes), self._backend.own_store
-        # Another content of the store may have the same file, which is then not fetched.
-        shared = None if store is None else store.pieces.find_file(entry, file.piece_bytes)
-        if shared is not None and (fd := open_stored(shared)) is not None:
-            on_damage = partial(self._repair, wanted, file, fetch)
-            return StoredSource(fd, file, on_damage, on_leave=leave)
-        arriving = ArrivingFile(download, entry.path)
-        return ArrivingSource(arriving, fetch.done, partial(self._after_fetch, wanted), leave)
-
-    def _after_fetch(self, wanted: _Wanted, _cancel: Cancel) -> FileSource:
-        if (stored := self._from_store(wanted)) is None:
-            raise LocalError("the content was removed as soon as it was here")
-        return stored
-
-    def _from_peers(self, wanted: _Wanted, cancel: Cancel) -> FileSource:
+    def _from_peers(self, wanted: Wanted, cancel: Cancel) -> FileSource:
         content, request = wanted.content, wanted.request
         kind = content, request.stall_timeout_s, request.offline
         start = partial(self._download, content, request, wanted.eager and not wanted.path)
@@ -413,12 +245,18 @@ class Reader:
             store = arrived_store(download, request.options.until_s, shared.demand, cancel)
             entry = self._remember(content, store.manifest).index.file(wanted.path)
             file = ArrivingFile(download, entry.path, demand=shared.demand)
-            again = partial(self._source, _lasting(wanted))
+            again = partial(self._source, wanted.lasting())
             reopen = partial(DemandSource, shared, file, again, leave, eager=False)
-            on_close = partial(self._keep_and_leave, file, reopen, leave)
+            on_close = partial(self._leave_download, file, reopen, leave)
             source = DemandSource(shared, file, again, on_close, eager=wanted.eager)
             ends.pop_all()
         return source
+
+    def _leave_download(
+        self, file: ArrivingFile, reopen: Callable[[], FileSource], leave: Callable[[], object]
+    ) -> None:
+        """Leave the download of a file that was closed. ``reopen`` would read it once more."""
+        leave()
 
     def _download(
         self, content: bytes, request: FetchRequest, is_whole: bool, to: Path, demand: Demand
@@ -429,7 +267,8 @@ class Reader:
         record = request.record if isinstance(request, ResolvedRequest) else None
         if not isinstance(request, ResolvedRequest) and not request.offline:
             self._check_right(content)
-            record = self._backend.record_of(content)
+            by_id = FetchRequest(content.hex(), DownloadOptions())
+            record = self._fetcher.resolver.resolve(by_id).record
         if (known := self._recall(content)) is not None:
             demand.encoded = known.index.manifest.encode()
         lasting = FetchRequest(
@@ -438,11 +277,4 @@ class Reader:
             stall_timeout_s=request.stall_timeout_s,
             offline=request.offline,
         )
-        return self._backend.download(lasting.resolved(content, record, to), demand)
-
-
-def _lasting(wanted: _Wanted) -> _Wanted:
-    """Return ``wanted`` without its deadline, for a file that is already open."""
-    request = wanted.request
-    options = replace(request.options, until_s=None, silent_s=0.0)
-    return replace(wanted, request=replace(request, options=options))
+        return self._fetcher.sources.download(lasting.resolved(content, record, to), source=demand)

@@ -12,7 +12,7 @@ import logging
 import os
 import shlex
 from collections.abc import Callable
-from contextlib import closing, suppress
+from contextlib import closing
 from dataclasses import replace
 from typing import Final
 
@@ -20,18 +20,14 @@ from peer.content.file_filter import select_files
 from peer.content.manifest import Kind, Manifest
 from peer.fetching.destinations import kind_of
 from peer.fetching.fetcher import Fetcher
-from peer.fetching.sources import Sources
-from peer.fleet.fetching.agent_file import open_through
-from peer.fleet.fetching.bad_releases import warn_of_bad_release
-from peer.fleet.fetching.stored_file import StoredFileReader
 from peer.progress import Fetched, Progress
 from peer.reading.file_object import SeekableFile, VersionFile, buffered
+from peer.reading.interfaces import HostFiles
 from peer.reading.window import INCOMPLETE, WindowFile
 from peer.tasks.foreign import cancelled_after
 from peer.transfer.download.downloader import Cancelled, NoSource
 from peer.transfer.download.request import FetchRequest, ResolvedRequest
-from peer.transfer.download.time_limits import for_agent
-from tracker_raft.errors import BadRequest, Damaged, NotFound, P2PError, Unavailable
+from tracker_raft.errors import BadRequest, Damaged, P2PError, Unavailable
 from tracker_raft.protocol.commands import ContentId
 from tracker_raft.support.output.units import first_few
 from tracker_raft.support.structs import dataclass
@@ -56,7 +52,7 @@ class _Sent:
     failure: NoSource | None = None
 
 
-def stream(fetcher: Fetcher, request: FetchRequest, write: Write) -> None:
+def stream(fetcher: Fetcher, local: HostFiles, request: FetchRequest, write: Write) -> None:
     """Pass the one file that ``request`` selects to ``write``. Raises as a fetch does, and
     :class:`BadRequest` unless that is exactly one file."""
 
@@ -66,7 +62,7 @@ def stream(fetcher: Fetcher, request: FetchRequest, write: Write) -> None:
         with cancelled_after(version.left_s, *filter(None, [version.cancel])) as stop:
             try:
                 with interrupted_by(stop):
-                    _stream(fetcher, replace(version, cancel=stop), write, sent)
+                    _stream(fetcher, local, replace(version, cancel=stop), write, sent)
             except P2PError as error:
                 if version.cancelled():
                     raise Cancelled(f"cancelled; {INCOMPLETE}") from error
@@ -76,7 +72,7 @@ def stream(fetcher: Fetcher, request: FetchRequest, write: Write) -> None:
                     ) from error
                 raise
         done = Fetched(version.destination, ContentId(version.content), 0, 0.0, 0)
-        warn_of_bad_release(fetcher.sources.trackers, version, replace(done, record=version.record))
+        local.warn_of_bad_release(version, replace(done, record=version.record))
 
     while True:
         try:
@@ -88,12 +84,14 @@ def stream(fetcher: Fetcher, request: FetchRequest, write: Write) -> None:
             sent.failure = error
 
 
-def _stream(fetcher: Fetcher, request: ResolvedRequest, write: Write, sent: _Sent) -> None:
+def _stream(
+    fetcher: Fetcher, local: HostFiles, request: ResolvedRequest, write: Write, sent: _Sent
+) -> None:
     path, manifest, identity = "", None, None
     if sent.failure is not None and request.content == sent.content:
         raise sent.failure
     if request.options.include or kind_of(request.record) is not Kind.FILE:
-        manifest = fetcher.manifest(request)
+        manifest = fetcher.sources.manifest(request)
         path = only_file(manifest, request)
         entry = next(one for one in manifest.files if one.path == path)
         identity = entry.size, entry.hashes, manifest.piece_bytes
@@ -120,24 +118,13 @@ def _stream(fetcher: Fetcher, request: ResolvedRequest, write: Write, sent: _Sen
                     request.progress(Progress(sent.position, size, 0, 0.0, "copying"))
 
     try:
-        copy(_open(sources, request, path, direct))
+        file = local.open_for_stream(request, path, sources.timeout_s(request), direct)
+        copy(buffered(direct()) if file is None else file)
     except Damaged as error:
         if request.offline:
             raise
         _log.warning("%s; reading the rest from peers", error)
         copy(buffered(direct()))
-
-
-def _open(
-    sources: Sources, request: ResolvedRequest, path: str, direct: Callable[[float], SeekableFile]
-) -> VersionFile:
-    agent = None if request.offline else sources.agent(for_agent(sources.timeout_s(request)))
-    if agent is not None:
-        return open_through(agent, request.content, path, direct)
-    if (store := sources.host.store_with(request.content)) is not None:
-        with suppress(NotFound, OSError):  # it has just left
-            return VersionFile(StoredFileReader(store, request.content, path))
-    return buffered(direct(0.0))
 
 
 def only_file(manifest: Manifest, request: FetchRequest) -> str:

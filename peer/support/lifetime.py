@@ -15,7 +15,6 @@ import re
 import sys
 import threading
 import warnings
-import weakref
 from collections.abc import Callable
 from contextlib import suppress
 from types import FunctionType
@@ -83,19 +82,6 @@ def managed(cls: _Class) -> _Class:
     return cls
 
 
-def weakly(method: Callable[..., None]) -> Callable[..., None]:
-    """Wrap a peer's bound ``method`` in a weak reference, so that the threads that call it do not
-    keep the peer alive."""
-    reference = weakref.WeakMethod(method)
-
-    def call(*arguments: Any, **options: Any) -> None:
-        if (found := reference()) is None:
-            raise LocalError("this peer is closed")
-        found(*arguments, **options)
-
-    return call
-
-
 def _build_again(peer: Any, build: Callable[..., None]) -> None:
     with _building.setdefault(os.getpid(), threading.RLock()):
         life, settings = peer._life, peer.settings
@@ -114,7 +100,6 @@ def _build_again(peer: Any, build: Callable[..., None]) -> None:
             "advertise": settings.advertise and _PORT.sub(r"\1", settings.advertise),
         }
         _inherited.append(dict(vars(peer)))
-        vars(peer).pop("_lingering", None)
         build(peer, **options)
         peer._life = _Life(life.options)
 

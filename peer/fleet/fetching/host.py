@@ -1,5 +1,8 @@
 """Gives a peer access to this host's store, and to the versions that it records for the names of
-the peer's cluster."""
+the peer's cluster.
+
+Every peer imports this module. It loads the code of the store only once it has found one.
+"""
 
 from __future__ import annotations
 
@@ -8,26 +11,23 @@ import math
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
-from peer.fleet.agent_socket.health import Sickness, sickness_of
 from peer.fleet.agent_socket.location import connect, sockets_of
-from peer.fleet.fetching.lapsed_links import has_lapsed
-from peer.fleet.store import ContentStore
-from peer.fleet.store.disk import DISK, Disk
-from peer.fleet.store.layout import StoreLayout
-from peer.fleet.store.local.bindings import Binding, Bindings, bindings_for
-from peer.fleet.store.local.directory import PATHS, top_of
-from peer.fleet.store.local.holder import holders_of
-from peer.fleet.store.local.link_history import LinkHistory
-from peer.fleet.store.local.links import link_of
 from peer.fleet.store.local.location import find_store
-from peer.fleet.store.local.trees import inside
+from peer.support.late_imports import NO_FORK
 from peer.trackers import Trackers
 from tracker_raft.errors import BadRequest, LocalError
 from tracker_raft.protocol.commands import FileRecord
 from tracker_raft.settings import NO_AGENT
 from tracker_raft.support.system import real_time as time
+
+if TYPE_CHECKING:
+    from peer.fleet.agent_socket.health import Sickness
+    from peer.fleet.fetching.found_store import FoundStore
+    from peer.fleet.store import ContentStore
+    from peer.fleet.store.local.bindings import Binding, Bindings
+    from peer.fleet.store.local.link_history import LinkHistory
 
 ASK_S: Final = 1.0
 """The time limit for each question to the trackers about a link that an ended agent has left."""
@@ -40,7 +40,8 @@ _log = logging.getLogger(__name__)
 
 class Host:
     """A peer's view of this host's store, bindings and links. Any thread may call the methods. They
-    raise nothing: without a usable store, the host has nothing.
+    raise nothing: without a usable store, the host has nothing. This class implements
+    :class:`peer.fetching.interfaces.HostRecords`.
 
     ``agent`` is the setting of that name, and ``trackers`` is the peer's client. ``bypassed`` is
     the setting from before the caller turned the agent off. Such a peer uses no store, but still
@@ -52,38 +53,37 @@ class Host:
         self._linking_agent = next((one for one in (agent, bypassed) if one != NO_AGENT), None)
         self.own: ContentStore | None = None
         """The store of this peer, if it is the agent."""
-        self._last_bindings: tuple[Path, Bindings] | None = None
+        self._last_found: FoundStore | None = None
         self._unrecorded: dict[str, Binding] = {}
         """The trackers' answers that could not be written to any disk, by reference."""
         self._lapsed: dict[str, tuple[bool, float]] = {}
         """This says whether the link of each reference has lapsed, and until when that holds."""
 
-    def _directory(self) -> Path | None:
-        """Return the directory of the host's store, or None. It is looked up each time, because an
-        agent may start while this peer lives."""
-        return find_store(self._agent) if self.own is None else self.own.directory
+    @property
+    def is_agent(self) -> bool:
+        return self.own is not None
+
+    def _store_of(self, agent: str | None) -> FoundStore | None:
+        """Return the store of ``agent``, or None. It is looked up each time, because an agent may
+        start while this peer lives."""
+        own, found = self.own, self._last_found
+        if (directory := find_store(agent) if own is None else own.directory) is None:
+            return None
+        if found is None or found.directory != directory or found.own is not own:
+            try:
+                with NO_FORK:
+                    from peer.fleet.fetching.found_store import FoundStore
+            except OSError:  # no descriptor is left, so the store cannot be read either
+                return None
+            found = self._last_found = FoundStore(directory, own, self._agent)
+        return found
 
     def _bindings(self) -> Bindings | None:
-        if (directory := self._directory()) is None:
-            return None
-        if (last := self._last_bindings) is None or last[0] != directory:
-            last = self._last_bindings = (
-                directory,
-                Bindings(directory, self._disk, self.store_hangs),
-            )
-        return last[1]
-
-    @property
-    def _disk(self) -> Disk:
-        return DISK if self.own is None else self.own.disk
-
-    def store_hangs(self) -> bool:
-        """Whether the host's agent says that a write to its store would not return."""
-        return self.sickness() is Sickness.HANGS
+        return None if (store := self._store_of(self._agent)) is None else store.bindings
 
     def sickness(self, answer_s: float = math.inf) -> Sickness | None:
-        places = sockets_of(self._agent) if self.own is None else ()
-        return next(filter(None, (sickness_of(one, answer_s) for one in places)), None)
+        """Return what the agent of the store that was found last says is wrong."""
+        return None if self._last_found is None else self._last_found.sickness(answer_s)
 
     def cluster(self) -> list[str]:
         """Return the ids by which bindings name this peer's cluster: its authorities, or else its
@@ -92,31 +92,26 @@ class Host:
             return [authority.hex() for authority in identity.clusters]
         return [str(one) for one in self._trackers.endpoints] or [""]
 
+    def has(self, content: bytes) -> bool:
+        return self.store_with(content) is not None
+
     def store_with(self, content: bytes) -> ContentStore | None:
         """The store, if it has all of ``content``."""
         with suppress(OSError, LocalError):
-            directory = self._directory()
-            if (
-                directory is not None
-                and StoreLayout(directory, self._disk).stored(content).exists()
-            ):
-                return self.own or ContentStore(directory)
+            if (store := self._store_of(self._agent)) is not None:
+                return store.with_content(content)
         return None
 
     def starting_with(self, digits: str) -> set[bytes]:
         """Return the stored contents whose hexadecimal id begins with ``digits``."""
         with suppress(OSError, LocalError):
-            if (directory := self._directory()) is not None:
-                stored = StoreLayout(directory, self._disk).all_stored()
-                return {one.content for one in stored if one.path.name.startswith(digits)}
+            if (store := self._store_of(self._agent)) is not None:
+                return store.starting_with(digits)
         return set()
 
-    def _linking_store(self) -> Path | None:
-        return find_store(self._linking_agent) if self.own is None else self.own.directory
-
     def _history(self) -> LinkHistory | None:
-        store = self._linking_store()
-        return None if store is None else LinkHistory(store, self._disk)
+        store = self._store_of(self._linking_agent)
+        return None if store is None else store.history()
 
     def linked(self, reference: str, *, named: FileRecord | None = None) -> FileRecord | None:
         """Return the version that the link of ``reference`` leads to, if its hosts take turns to
@@ -131,10 +126,8 @@ class Host:
         """Return what to watch for a change of :meth:`last_linked`: the directories whose entries
         decide it, and the symbolic links. Both are empty without a store."""
         with suppress(OSError, BadRequest):
-            if (store := self._linking_store()) is not None:
-                link = link_of(reference)
-                links = [str(store / PATHS), inside(top_of(store, self._disk), link)]
-                return [LinkHistory(store, self._disk).place(link)], links
+            if (store := self._store_of(self._linking_agent)) is not None:
+                return store.link_places(reference)
         return [], []
 
     def _unless_lapsed(
@@ -144,6 +137,8 @@ class Host:
             return linked
         is_lapsed, until_s = self._lapsed.get(reference, (False, -math.inf))
         if time.monotonic() >= until_s:
+            with NO_FORK:
+                from peer.fleet.fetching.lapsed_links import has_lapsed
             is_lapsed = not self._agent_runs() and has_lapsed(
                 self._trackers, reference, self._last_agent(), ASK_S
             )
@@ -160,17 +155,15 @@ class Host:
     def _last_agent(self) -> str:
         """Return the peer id of the agent that has made the links; empty if that is unknown."""
         with suppress(LocalError):
-            if (store := find_store(self._linking_agent)) is not None:
-                return next(iter(holders_of(store, self._disk)), "")
+            if (store := self._store_of(self._linking_agent)) is not None:
+                return store.last_agent()
         return ""
 
     def switching_to(self, reference: str) -> FileRecord | None:
         """Return the version of this cluster that the host's switch command is loading now."""
-        from peer.fleet.store.local.journal import running_switch  # few programs ask
-
         with suppress(OSError, LocalError):
-            directory = self._directory()
-            found = running_switch(directory, reference, self._disk) if directory else None
+            store = self._store_of(self._agent)
+            found = store.running_switch(reference) if store else None
             return found if found and self.record_of(found.content) else None
         return None
 
@@ -210,21 +203,14 @@ class Host:
         if (linked := self.last_linked(reference)) and (answer := self.last_answer(reference)):
             return answer._replace(record=linked)
         with suppress(OSError, LocalError):
-            if (bindings := self._bindings()) is not None:
-                found = bindings.find(reference, self.cluster(), self._is_intact)
+            if (store := self._store_of(self._agent)) is not None:
+                bindings = store.bindings
+                found = bindings.find(reference, self.cluster(), store.is_intact)
                 newer = self._unrecorded.get(reference)
                 if newer is None or not bindings.is_here(newer.record.content):
                     return found
                 return found if found is not None and found.verified_s > newer.verified_s else newer
         return None
-
-    def _is_intact(self, content: bytes) -> bool:
-        """Return whether the store has ``content`` undamaged. A power cut may have lost the data of
-        a content that was not synced."""
-        if (store := self.store_with(content)) is None:
-            return False
-        entry = StoreLayout(store.directory, self._disk).stored(content)
-        return entry.is_trusted() or store.find(content) is not None
 
     def record_of(self, content: bytes) -> FileRecord | None:
         with suppress(OSError, LocalError):
@@ -240,6 +226,8 @@ class Host:
         try:
             bindings.remember(reference, record, self.cluster())
         except LocalError as error:
+            from peer.fleet.store.local.bindings import bindings_for  # the store has loaded it
+
             before = self._unrecorded.get(reference)
             self._unrecorded[reference] = bindings_for(reference, record, self.cluster())[-1]
             if before is None or before.record.content != record.content:

@@ -59,9 +59,9 @@ class AgentFetch:
     :meth:`run` once.
 
     ``direct`` builds the download that takes over if the agent cannot help, given the time without
-    progress so far. ``patience_s`` is the longest such time. ``here`` is a store that already has
-    the content. ``agent`` is None if only that store can deliver it. Without ``records_use``, a
-    copy writes nothing to the store.
+    progress so far. Only :meth:`run` needs it. ``patience_s`` is the longest such time. ``here`` is
+    a store that already has the content. ``agent`` is None if only that store can deliver it.
+    Without ``records_use``, a copy writes nothing to the store.
     """
 
     store = None
@@ -72,10 +72,10 @@ class AgentFetch:
         self,
         agent: LocalAgent | None,
         wanted: ResolvedRequest,
-        direct: Callable[[float], Download],
         patience_s: float,
         here: ContentStore | None = None,
         *,
+        direct: Callable[[float], Download] | None = None,
         records_use: bool = True,
     ) -> None:
         self._agent = agent
@@ -94,6 +94,7 @@ class AgentFetch:
     def run(self) -> Fetched:
         """Fetch through the agent, or directly from peers if the agent fails. Raises the errors of
         :meth:`Download.run`."""
+        assert self._direct is not None
         wanted = self._wanted
         keeps = wanted.options.written is not None
         check_destination(wanted.destination, update=wanted.options.update, keeps=keeps)

@@ -9,9 +9,10 @@ from __future__ import annotations
 import os
 from collections.abc import Callable
 from contextlib import closing, nullcontext
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, Protocol
 
 from peer.fleet.agent_socket.location import sockets_for_workers
+from peer.fleet.fetching.host import Host
 from peer.fleet.following import exits
 from peer.fleet.following.family import Family
 from peer.fleet.following.load_call import call_load
@@ -43,6 +44,12 @@ PROOF_S: Final = 2.0
 """The interval at which a follower that cannot take turns asks what the rollout has proved."""
 
 
+class ServerPeer(FollowingPeer, Protocol):
+    """The peer of a server, whose versions stay in the store of its host."""
+
+    host: Host
+
+
 class ServerHandover(Handover):
     """A handover that also has the follower's family, and the event loop in which it loads."""
 
@@ -63,7 +70,7 @@ class Loader:
 
     def __init__(
         self,
-        peer: FollowingPeer,
+        peer: ServerPeer,
         options: FollowOptions,
         program: Program,
         load: Callable[[Fetched], object],
@@ -72,7 +79,7 @@ class Loader:
     ) -> None:
         self._fetcher, self._options, self._load = peer.fetcher, options, load
         self._handover, self._stop, self._program = handover, stop, program.label
-        self._shelf = Shelf(peer.fetcher, options, program)
+        self._shelf = Shelf(peer.fetcher, peer.host, options, program)
         self._lasting = Lasting(peer, peer.client, options, self._shelf)
         self._trouble = Trouble(LOG, options.name)
         self._proofs = Proofs(peer, options, self._lasting.outage)

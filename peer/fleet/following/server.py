@@ -17,10 +17,10 @@ from peer.fleet.following import (
 )
 from peer.fleet.following.family import FOR_WORKERS, Family
 from peer.fleet.following.fork_hooks import RUNNING, close_all
-from peer.fleet.following.loading import Loader, ServerHandover
+from peer.fleet.following.loading import Loader, ServerHandover, ServerPeer
 from peer.fleet.following.programs import program_of
 from peer.following.follower import EXIT_S, Following, Handover
-from peer.following.options import LOG, FollowingPeer, FollowOptions
+from peer.following.options import LOG, FollowOptions
 from peer.following.start import Owner, run_follower
 from peer.progress import Fetched
 from peer.tasks import Cancel
@@ -34,7 +34,7 @@ def server_iterator(
     children: bool,
     name: str,
     dest: str | os.PathLike[str] | None,
-    owner: Owner,
+    owner: Owner[ServerPeer],
     cancel: threading.Event | None,
     **named: Any,
 ) -> Following:
@@ -42,7 +42,7 @@ def server_iterator(
     program, options = program_of(load), FollowOptions(name, dest, **named)
 
     def deliver(
-        peer: FollowingPeer, checked: FollowOptions, handover: ServerHandover, stop: Cancel
+        peer: ServerPeer, checked: FollowOptions, handover: ServerHandover, stop: Cancel
     ) -> None:
         Loader(peer, checked, program, peer.fetcher.work.callback(load), handover, stop).run()
 

@@ -37,6 +37,7 @@ from peer.files.removal import remove
 from peer.files.scan import Scanned, scan
 from peer.files.volume import takes_files, volume_at
 from peer.fleet.agent_socket.location import paths_for_workers
+from peer.fleet.fetching.host import Host
 from peer.fleet.following.loaded_copy import CopyTarget, LoadedCopy
 from peer.fleet.following.programs import Program
 from peer.fleet.store.local.links import VERSIONS
@@ -69,8 +70,10 @@ class Shelf:
     """The versions of one follower, which implements :class:`~peer.following.lasting.Destination`.
     ``program`` tells it from other programs that follow the name. One thread uses it."""
 
-    def __init__(self, fetcher: Fetcher, options: FollowOptions, program: Program) -> None:
-        self._fetcher, self._options, self._host = fetcher, options, fetcher.sources.host
+    def __init__(
+        self, fetcher: Fetcher, host: Host, options: FollowOptions, program: Program
+    ) -> None:
+        self._fetcher, self._options, self._host = fetcher, options, host
         self._leaf = options.name.partition("@")[0].rpartition("/")[2]
         dest = None
         if options.dest is not None:

@@ -1,8 +1,8 @@
 """Keeps whole contents on a host within a limit of space, and stores equal files once.
 
 The programs of a host get their files from here, so that a version crosses the network once. A disk
-can damage what it holds, so :meth:`.checked_file.PublishedFile.read` verifies a stored piece again
-when it reads one. :mod:`peer.files` verifies the pieces that arrive.
+can damage what it holds, so :mod:`peer.reading.checked_file` verifies a stored piece again when it
+reads one. :mod:`peer.files` verifies the pieces that arrive.
 
 ::
 
@@ -38,8 +38,8 @@ Modules, in reading order
 5. :mod:`.arrivals` adds contents, :mod:`.room` makes space for them, and :mod:`.changes` removes
    them under the lock. :mod:`.bases` keeps the bases. :mod:`.reserve_watch` evicts when other
    programs fill the disk.
-6. :mod:`.checked_file` hashes what is read, and :mod:`.copying` creates a content elsewhere.
-   :mod:`.arriving` lets a copy begin before the content is adopted.
+6. :mod:`.copying` creates a content elsewhere, and :mod:`.arriving` lets a copy begin before the
+   content is adopted.
 7. :mod:`.integrity` decides which contents are sound, and syncs them. :mod:`.verification` hashes
    stored files again, :mod:`.upkeep` does so in the background, and :mod:`.file_times` marks their
    modification times.
@@ -47,7 +47,22 @@ Modules, in reading order
    :mod:`.lending` records who may still read them.
 """
 
-from peer.fleet.store.catalog import Snapshot as Snapshot
-from peer.fleet.store.inventory import StoredContent as StoredContent
-from peer.fleet.store.store import ContentStore as ContentStore
-from peer.fleet.store.upkeep import Upkeep as Upkeep
+from typing import TYPE_CHECKING
+
+from tracker_raft.support import exports
+
+if TYPE_CHECKING:
+    from peer.fleet.store.catalog import Snapshot as Snapshot
+    from peer.fleet.store.inventory import StoredContent as StoredContent
+    from peer.fleet.store.store import ContentStore as ContentStore
+    from peer.fleet.store.upkeep import Upkeep as Upkeep
+else:  # every peer looks for a store, and most find none
+    __getattr__, __dir__, __all__ = exports.attach(
+        __name__,
+        {
+            "catalog": "Snapshot",
+            "inventory": "StoredContent",
+            "store": "ContentStore",
+            "upkeep": "Upkeep",
+        },
+    )

@@ -15,7 +15,7 @@ from typing import Final
 
 from peer.content.manifest import Kind, Manifest
 from peer.files.destination import explained
-from peer.files.scan import Scanned
+from peer.files.scan import Scanned, SourceFile
 from peer.fleet.store.arrivals import Arrivals, Inherited
 from peer.fleet.store.arriving import ArrivingTree
 from peer.fleet.store.bases import Bases
@@ -213,6 +213,10 @@ class ContentStore:
             found = self._integrity.find(content)
         self._catalog.compare(content, whole=found is not None)
         return found
+
+    def find_file(self, file: PublishedFile) -> SourceFile | None:
+        """Return the stored file that equals ``file``, if any content has it."""
+        return self.pieces.find_file(file.entry, file.piece_bytes)
 
     def verified_s(self, content: bytes) -> float:
         """Return when a whole stored content was last verified, on the wall clock. 0 means

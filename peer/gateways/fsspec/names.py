@@ -19,6 +19,7 @@ from peer.gateways.fsspec.scans import Scans
 from peer.gateways.holds import is_freed
 from peer.gateways.references import meanings
 from peer.node import Peer, opener_of
+from peer.origins.source import first_bound
 from tracker_raft.errors import BadRequest, NotFound, P2PError
 from tracker_raft.protocol.commands import FileRecord, parse_content_hex
 from tracker_raft.support.bounded import drop_oldest
@@ -292,7 +293,7 @@ class Names:
             if running < last_push(found.asked).version <= (found.tag_version or 0):
                 return self.peer.resolve(found.asked, fresh=True)
         except NotFound:
-            return self.peer.fetcher.first_bound(names)
+            return first_bound(self.peer.fetcher, names)
         return found
 
 

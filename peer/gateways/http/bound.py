@@ -12,10 +12,10 @@ from functools import partial
 
 from peer.content.manifest import Kind, Manifest
 from peer.fleet.agent.bound import BoundNames, BoundRead
+from peer.gateways.reader import AgentReader
 from peer.origins.draft import has_digest
 from peer.origins.files import OriginChanged
 from peer.reading.file import FileSource, VerifiedFile, linger_s
-from peer.reading.reader import Reader
 from peer.reading.sources import ArrivingSource
 from peer.tasks import Cancel, result_of, wait_for
 from peer.transfer.download.arriving import ArrivingFile, arrived_store
@@ -32,7 +32,7 @@ class BoundFiles:
     errors of reading an origin.
     """
 
-    def __init__(self, bound: BoundNames, reader: Reader, cancel: Cancel) -> None:
+    def __init__(self, bound: BoundNames, reader: AgentReader, cancel: Cancel) -> None:
         self._bound, self._reader, self._cancel = bound, reader, cancel
 
     def open(self, name: str, path: str, kept: int) -> tuple[VerifiedFile, bytes] | None:
@@ -85,7 +85,7 @@ class _BoundSource(ArrivingSource):
         read: BoundRead,
         download: Download,
         path: str,
-        reader: Reader,
+        reader: AgentReader,
         on_leave: Callable[[bool], object],
     ) -> None:
         def stored(cancel: Cancel) -> FileSource:

@@ -39,11 +39,11 @@ from peer.fleet.store import ContentStore
 from peer.gateways.access import Access
 from peer.gateways.http.bound import BoundFiles
 from peer.gateways.http.responses import BYTES, Responder, Unread, held_back, refusal, unmet
+from peer.gateways.reader import AgentReader
 from peer.gateways.references import meanings
 from peer.node import Peer
 from peer.origins.fetching import Read
 from peer.reading.index import listing_of
-from peer.reading.reader import Reader
 from peer.tasks import Scope, result_of
 from tracker_raft.errors import BadRequest, Forbidden, NotFound, P2PError, Unavailable, Unsupported
 from tracker_raft.protocol.commands import parse_content_hex
@@ -68,7 +68,7 @@ class Interface:
         store: ContentStore,
         fetches: Fetches,
         bound: BoundNames,
-        reader: Reader,
+        reader: AgentReader,
         scope: Scope,
     ) -> None:
         self._peer = peer

@@ -17,7 +17,7 @@ from peer.content.manifest import FileEntry
 from peer.content.pieces import HASH_BYTES
 from peer.gateways.http.responses import PART_BYTES, OpenedFile
 from peer.gateways.pull_through.answers import Answers
-from peer.reading.reader import Reader
+from peer.gateways.reader import AgentReader
 from peer.tasks.scope import Scope
 from tracker_raft.config import MIB
 from tracker_raft.errors import P2PError
@@ -41,7 +41,7 @@ class OwnFile:
 class Digests:
     """Computes and caches the SHA-256 of the cluster's files. Any thread may use it."""
 
-    def __init__(self, reader: Reader, answers: Answers, scope: Scope) -> None:
+    def __init__(self, reader: AgentReader, answers: Answers, scope: Scope) -> None:
         self._reader, self._answers, self._scope = reader, answers, scope
         self._background: Future[None] | None = None
 
@@ -83,7 +83,7 @@ class Digests:
 
     def open(self, file: OwnFile) -> OpenedFile:
         """Open ``file`` so that reading all of it caches its SHA-256. A version that is a single
-        file is fetched into the store. The errors are those of :meth:`Reader.open`."""
+        file is fetched into the store. The errors are those of :meth:`AgentReader.open`."""
         is_known, path = self.of(file) is not None, file.entry.path
         body = self._reader.open(file.content, path, keep=not path)
         return body if is_known else _HashedBody(body, self._answers, _key(file))

@@ -23,10 +23,10 @@ from peer.gateways.hub.own_api import OwnApi
 from peer.gateways.hub.preheat import placed_repositories
 from peer.gateways.hub.upstream import Hub
 from peer.gateways.pull_through.core import PullThrough
+from peer.gateways.reader import AgentReader
 from peer.node import Peer
 from peer.origins.credentials import hub_endpoint
 from peer.origins.urls import WEB
-from peer.reading.reader import Reader
 from peer.support.http_thread import HttpThread
 from peer.tasks import Scope
 from tracker_raft.config import Address, is_loopback
@@ -49,7 +49,7 @@ class Mirror:
         store: ContentStore,
         core: PullThrough,
         fetches: Fetches,
-        files: Reader,
+        files: AgentReader,
         responder: Responder,
         on_event: Callable[[str], object],
     ) -> None:

@@ -18,8 +18,8 @@ from peer.gateways.hub.digests import OwnFile
 from peer.gateways.hub.listing import COMMIT, HubRefusal, Repo, Revision, Tree
 from peer.gateways.hub.namespaces import may_be_own
 from peer.gateways.pull_through.answers import Answers
+from peer.gateways.reader import AgentReader
 from peer.node import Peer
-from peer.reading.reader import Reader
 from tracker_raft.errors import BadRequest, NotFound, P2PError, Refused, Unavailable
 from tracker_raft.protocol.commands import check_name
 from tracker_raft.support.output.hints import quoted_command
@@ -55,7 +55,7 @@ class OwnNames:
     """Resolves Hub repositories and revisions to the cluster's names and versions, with the rights
     of the agent. Any thread may use it."""
 
-    def __init__(self, peer: Peer, reader: Reader, answers: Answers) -> None:
+    def __init__(self, peer: Peer, reader: AgentReader, answers: Answers) -> None:
         self._peer, self._reader, self._answers = peer, reader, answers
         self._offline_until_s = 0.0
         self._known: dict[tuple[Repo, bytes], OwnRevision] = {}

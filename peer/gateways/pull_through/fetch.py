@@ -30,6 +30,7 @@ from peer.gateways.pull_through.blob import Blob, Key, WrongBytes, is_of_registr
 from peer.gateways.pull_through.meter import Meter
 from peer.gateways.pull_through.questions import Recent
 from peer.gateways.pull_through.sent import SentParts
+from peer.origins.bound_names import read_origin
 from peer.origins.draft import Draft, draft_of
 from peer.origins.files import OriginChanged, OriginFile, OriginRefused
 from peer.origins.given import GivenOrigin
@@ -303,7 +304,7 @@ class FileFetch(StoreJob[None]):
         given = GivenOrigin(
             self._origin, state, self._encoded, blob.digest, self.scope, blob.may_be_git_id
         )
-        if (read := fetcher.read_origin(request, lambda _: place, given)) is None:
+        if (read := read_origin(fetcher, request, lambda _: place, given)) is None:
             raise Conflict("the trackers have forgotten it")
         self.meter.counters.mirrored.add(
             "peers", max(blob.size - self.bytes_read - read.fetched.bytes_resumed, 0)

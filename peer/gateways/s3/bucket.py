@@ -17,12 +17,12 @@ from peer.content.tree import is_one_file
 from peer.fetching.resolver import Resolved
 from peer.gateways.access import Access
 from peer.gateways.holds import Hold, Holds, VersionGone, is_dropped, is_freed
+from peer.gateways.reader import AgentReader
 from peer.gateways.references import divisions
 from peer.gateways.s3.calls import KEYS_MAX, ListObjects
 from peer.gateways.s3.listing import Entry, Object, Prefix, common_prefix, in_key_order
 from peer.gateways.s3.manifests import Manifests
 from peer.reading.index import Index
-from peer.reading.reader import Reader
 from peer.trackers import Trackers
 from peer.transfer.download.downloader import NoSource
 from tracker_raft.errors import BadRequest, Forbidden, NotFound, Unavailable
@@ -84,7 +84,7 @@ class Bucket:
 
     def __init__(
         self,
-        reader: Reader,
+        reader: AgentReader,
         trackers: Trackers,
         holds: Holds,
         manifests: Manifests,

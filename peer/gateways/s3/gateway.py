@@ -12,6 +12,7 @@ from typing import Final
 from peer.gateways.access import Access, local_address
 from peer.gateways.holds import Holds, VersionGone
 from peer.gateways.http.responses import Responder, Unread, held_back
+from peer.gateways.reader import AgentReader
 from peer.gateways.s3 import calls, documents
 from peer.gateways.s3.bucket import Bucket, version_gone
 from peer.gateways.s3.calls import Call, GetObject, ListObjects, S3Error
@@ -19,7 +20,6 @@ from peer.gateways.s3.listing import page
 from peer.gateways.s3.manifests import Manifests
 from peer.gateways.s3.options import S3Options
 from peer.gateways.s3.overrides import overridden
-from peer.reading.reader import Reader
 from peer.support.http_thread import HttpThread
 from peer.tasks import Scope
 from peer.trackers import Trackers
@@ -62,7 +62,7 @@ class S3Gateway:
         self,
         options: S3Options,
         scope: Scope,
-        reader: Reader,
+        reader: AgentReader,
         trackers: Trackers,
         responder: Responder,
     ) -> None:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
+from peer.gateways.reader import AgentReader
 from peer.reading.index import Index
-from peer.reading.reader import Reader
 from peer.tasks import Scope
 from peer.trackers import Trackers
 from peer.transfer.download.downloader import DownloadOptions, NoSource
@@ -17,7 +17,7 @@ STALL_S: Final = 5.0
 
 
 class Manifests:
-    def __init__(self, reader: Reader, trackers: Trackers, scope: Scope) -> None:
+    def __init__(self, reader: AgentReader, trackers: Trackers, scope: Scope) -> None:
         self._reader, self._trackers, self._scope = reader, trackers, scope
 
     def index(self, content: bytes) -> Index:

@@ -2,6 +2,8 @@
 
 The agent leaves two symbolic links to its store. One is beside its socket, for programs with
 another environment. The other one is in the user's state directory, which outlasts a reboot.
+
+Every peer imports this module, so it loads the rest of the store only where there is one.
 """
 
 from __future__ import annotations
@@ -14,10 +16,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from peer.fleet.agent_socket.location import sockets_of
-from peer.fleet.store.disk import DISK, Link
-from peer.fleet.store.layout import StoreLayout
-from peer.fleet.store.local.directory import PATHS
-from peer.fleet.store.local.places import Kind, record
+from peer.support.late_imports import NO_FORK
 from tracker_raft.settings import NO_AGENT
 from tracker_raft.support.system.user_dirs import user_cache, user_state
 
@@ -40,6 +39,10 @@ def find_store(agent: str | None) -> Path | None:
 @contextmanager
 def advertised(store: Path, socket: Path) -> Iterator[None]:
     """Let :func:`find_store` find the ``store`` of the agent at ``socket``, also afterwards."""
+    from peer.fleet.store.disk import DISK, Link
+    from peer.fleet.store.local.directory import PATHS
+    from peer.fleet.store.local.places import Kind, record
+
     record(Kind.STORE, store)
     record(Kind.SOCKET, socket)
     with suppress(OSError):  # usually it is no link
@@ -82,6 +85,10 @@ def _lasting(agent: str | None) -> Path | None:
 
 def _is_own_store(directory: Path) -> bool:
     try:
-        return directory.stat().st_uid == os.geteuid() and StoreLayout(directory).exists()
+        if directory.stat().st_uid != os.geteuid():
+            return False
+        with NO_FORK:
+            from peer.fleet.store.layout import StoreLayout
+        return StoreLayout(directory).exists()
     except OSError:
         return False

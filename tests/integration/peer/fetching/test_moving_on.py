@@ -235,5 +235,10 @@ def test_a_stream_goes_on_in_the_next_version_only_with_the_same_file(world, mon
     monkeypatch.setattr(WindowFile, "_read", until_the_edit)
     request = FetchRequest("folder", DownloadOptions(include=("/film",)), moves_on=True)
     with pytest.raises(NoSource, match="withdrawn") if edited == "film" else nullcontext():
-        stream(world.bob.fetcher, request, lambda view: written.append(bytes(view)))
+        stream(
+            world.bob.fetcher,
+            world.bob.sources.local,
+            request,
+            lambda view: written.append(bytes(view)),
+        )
     assert b"".join(written) == (OLD[:1000] if edited == "film" else OLD)

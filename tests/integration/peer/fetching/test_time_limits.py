@@ -9,9 +9,9 @@ from fake_client import FakeClient
 from machine_client import MachineClient
 
 from peer import NoSource, NotPushed, Peer, push
-from peer.fetching.sources import Sources
 from peer.fleet.agent_socket import connection, events
 from peer.fleet.fetching import through_agent as fetching
+from peer.fleet.fetching.source import AgentAndStore
 from peer.origins.files import OriginError
 from peer.progress import Progress
 from peer.transfer.download import downloader, time_limits
@@ -60,7 +60,9 @@ def test_a_fetch_without_a_source_ends_at_its_timeout(
     clock, monkeypatch, tmp_path, has_agent, timeout_s
 ):
     """Broken: the agent's 10 s come on top of the timeout."""
-    monkeypatch.setattr(Sources, "agent", lambda *_: SilentAgent(clock) if has_agent else None)
+    monkeypatch.setattr(
+        AgentAndStore, "agent", lambda *_: SilentAgent(clock) if has_agent else None
+    )
     with Peer(client=FakeClient()) as peer, pytest.raises(NoSource) as caught:
         peer.fetch(CONTENT, tmp_path / "x", timeout_s=timeout_s)
     assert clock.now_s == timeout_s + 0.5
@@ -69,7 +71,7 @@ def test_a_fetch_without_a_source_ends_at_its_timeout(
 
 def test_a_slow_source_of_the_agent_is_progress(clock, monkeypatch, tmp_path):
     """Broken: a piece that takes longer than the timeout fails, but only through an agent."""
-    monkeypatch.setattr(Sources, "agent", lambda *_: SilentAgent(clock, receives_s=50))
+    monkeypatch.setattr(AgentAndStore, "agent", lambda *_: SilentAgent(clock, receives_s=50))
     with Peer(client=FakeClient()) as peer, pytest.raises(NoSource):
         peer.fetch(CONTENT, tmp_path / "x", stall_timeout_s=4)
     assert clock.now_s == 54.5
@@ -78,7 +80,7 @@ def test_a_slow_source_of_the_agent_is_progress(clock, monkeypatch, tmp_path):
 @pytest.mark.parametrize("timeout_s", [4, 20, 100])
 def test_path_waits_for_its_own_timeout(clock, monkeypatch, timeout_s):
     """Broken: it ends after 10 s, or when the agent's own 30 s have passed."""
-    monkeypatch.setattr(Sources, "agent", lambda *_: SilentAgent(clock))
+    monkeypatch.setattr(AgentAndStore, "agent", lambda *_: SilentAgent(clock))
     with Peer(client=FakeClient()) as peer, pytest.raises(NoSource, match=f"for {timeout_s} s"):
         peer.path(CONTENT, stall_timeout_s=timeout_s)
     assert clock.now_s == timeout_s + 1

@@ -8,8 +8,8 @@ import pytest
 from gateways.adapters import ANY_PORT, site_in
 from waiting import LIMIT_S
 
+from peer.gateways.reader import AgentReader
 from peer.gateways.s3.options import S3Options
-from peer.reading.reader import Reader
 from peer.transfer.download.downloader import NoSource
 
 pytestmark = pytest.mark.full
@@ -65,7 +65,7 @@ def test_an_open_file_fails_and_the_next_open_resolves_the_name_again(site, monk
     with fs.open("d@t/a") as file:
         replace_version(site)
         with monkeypatch.context() as patch, pytest.raises(OSError, match="was dropped"):
-            patch.setattr(Reader, "open", no_source)
+            patch.setattr(AgentReader, "open", no_source)
             file.read()
         assert fs.cat_file("d@t/a") == b"22"
 
@@ -94,5 +94,5 @@ def test_an_s3_load_ends_with_its_version_and_continues_no_file(site, monkeypatc
     if is_stored:
         assert get("b") == b"11"
     else:
-        monkeypatch.setattr(Reader, "is_stored", lambda *_: False)
+        monkeypatch.setattr(AgentReader, "is_stored", lambda *_: False)
         assert [get("a"), get("a"), get("b", 1), get("b", 1)] == [410, b"22", 410, b"2"]

@@ -15,9 +15,9 @@ from peer_world import Gate, send_only_for_readers
 from waiting import LIMIT_S, wait_until
 
 from peer.gateways import holds
+from peer.gateways.reader import AgentReader
 from peer.gateways.s3 import bucket
 from peer.gateways.s3.options import S3Options
-from peer.reading.reader import Reader
 from peer.transfer.download.downloader import NoSource
 
 DATA = random.Random(3).randbytes(3_000_000)
@@ -121,7 +121,7 @@ def test_names_and_versions_are_listed_without_their_peers(site, s3, monkeypatch
     site.publish("m", b"22")
     site.publish("no-bytes", {"a": b""})
     site.publish("nothing", b"")
-    monkeypatch.setattr("peer.reading.reader.Reader.index", None)
+    monkeypatch.setattr("peer.gateways.reader.AgentReader.index", None)
     assert s3.listed("", "/") == ["m", "no-bytes/", "nothing"]
     assert s3.listed("m@", "/") == ["m@old/", "m@v1/", "m@v2"]
     assert Fsspec(site).files("nothing") == {"nothing": 0}
@@ -303,8 +303,8 @@ def test_a_listing_without_trackers_fails_if_longer_names_may_be_missing(site, s
         return replace(found, is_local=True, age_s=1.0), path
 
     site.publish("m", {"a": b"1"})
-    real = Reader.resolve
-    monkeypatch.setattr(Reader, "resolve", resolve)
+    real = AgentReader.resolve
+    monkeypatch.setattr(AgentReader, "resolve", resolve)
     assert s3.listed("m/") == ["m/a"]
     site.publish("m/below", {"b": b"2"})
     s3.read("m/below/b")

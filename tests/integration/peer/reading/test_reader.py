@@ -14,8 +14,8 @@ from peer_world import QUICK, small_pieces
 from waiting import wait_until
 
 from peer import Peer
-from peer.fetching.reader_backend import ReaderBackend
-from peer.node import fetcher_of
+from peer.gateways.reader import AgentReader
+from peer.node import agent_and_store_of, fetcher_of
 from peer.reading import on_demand
 from peer.reading.reader import Reader
 from peer.transfer.download.downloader import Download
@@ -57,9 +57,14 @@ def world(tmp_path, monkeypatch):
             trackers=trackers,
             downloads=downloads,
             agent=agent,
-            program=Reader(ReaderBackend(fetcher_of(program)), program.scope),
-            in_agent=Reader(
-                ReaderBackend(fetcher_of(agent.peer)), scope, agent.agent.agent.core.fetches
+            program=Reader(fetcher_of(program), agent_and_store_of(program), program.scope),
+            in_agent=AgentReader(
+                fetcher_of(agent.peer),
+                agent_and_store_of(agent.peer),
+                scope,
+                agent.store,
+                agent.agent.agent.core.fetches,
+                lambda names: None,
             ),
         )
 

@@ -98,7 +98,7 @@ def test_other_bytes_at_the_origin_are_refused(world, knows_the_manifest):
     peer = world.new()
     if knows_the_manifest:
         peer.list_files(NAME)
-        peer.sources.origins.spools.clear()
+        peer.sources.origins.known.spools.clear()
     (world.top / "a").write_bytes(DATA[::-1])
     with pytest.raises(NoSource, match="no longer has the files of"):
         world.fetch(peer)

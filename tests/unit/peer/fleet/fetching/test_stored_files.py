@@ -8,9 +8,8 @@ from fleet.content_store_driver import put, random_file
 from machine_client import MachineClient
 
 from peer import Peer
-from peer.fetching.reader_backend import ReaderBackend
 from peer.fleet.store import ContentStore
-from peer.node import fetcher_of
+from peer.node import agent_and_store_of, fetcher_of
 from peer.reading.reader import Reader
 
 
@@ -22,7 +21,7 @@ def test_a_file_that_somebody_wrote_to_is_not_read(tmp_path: Path) -> None:
     store.copy_to(content, link, link=True)
     with Peer(client=MachineClient(), agent=False) as peer:
         peer.own_store(store)
-        reader = Reader(ReaderBackend(fetcher_of(peer)), peer.scope)
+        reader = Reader(fetcher_of(peer), agent_and_store_of(peer), peer.scope)
         assert reader.stored(content, "") is not None
         link.chmod(0o600)
         link.write_bytes(b"mine")
