@@ -55,7 +55,7 @@ class RogueCluster(FakeCluster):
 
     def give_up(self, name: str, version: int) -> None:
         """Drop an untagged version as if a push had taken its room."""
-        self._truth.machine._registry.overdue.give_up(name, version)
+        self._truth.machine._tables.pushed.overdue.give_up(name, version)
         self._truth.open()
 
     def _changes(self, wanted: commands.WatchChanges) -> dict[str, Any]:

@@ -17,7 +17,7 @@ from version_logs import RELEASED, SHORT, hash_of, recorded
 
 from tracker_raft import machine
 from tracker_raft.errors import P2PError
-from tracker_raft.machine import upgrades
+from tracker_raft.machine import tables
 from tracker_raft.versions import Feature, Features
 
 pytestmark = pytest.mark.full
@@ -91,12 +91,12 @@ def test_forcing_a_condition_changes_a_recorded_log(to):
 
 @pytest.mark.parametrize(
     "migration",
-    [one for one in upgrades.MIGRATIONS if one.version <= RELEASED],
+    [one for one in tables.MIGRATIONS if one.version <= RELEASED],
     ids=lambda one: one.run.__name__,
 )
 def test_leaving_out_a_migration_changes_a_recorded_log(migration, monkeypatch):
-    others = [one for one in upgrades.MIGRATIONS if one is not migration]
-    monkeypatch.setattr(upgrades, "MIGRATIONS", others)
+    others = [one for one in tables.MIGRATIONS if one is not migration]
+    monkeypatch.setattr(tables, "MIGRATIONS", others)
     assert any(differs(name) for name in SHORT if name.endswith(f"-to-{migration.version}"))
 
 

@@ -14,7 +14,7 @@ import msgpack
 
 from tracker_raft.errors import P2PError
 from tracker_raft.machine.names.record import NewName
-from tracker_raft.machine.operations import parse
+from tracker_raft.machine.operations import Decoder
 from tracker_raft.protocol.commands import Operation, Publish
 from tracker_raft.protocol.entries import Body
 from tracker_raft.versions import NEWEST, Features
@@ -57,15 +57,17 @@ def mark_of(operation: Operation) -> int:
     return crc32(msgpack.packb(operation.to_wire())) + UNREADABLE + 1
 
 
-def is_same(body: Body, mark: int, answer: dict[str, Any]) -> bool:
+def is_same(body: Body, mark: int, answer: dict[str, Any], decoder: Decoder) -> bool:
     """Return whether the retried ``body`` is the same operation for which ``mark`` and ``answer``
     were stored."""
     try:
-        operation = parse(body, NEWEST)
+        operation = decoder.parse(body, NEWEST)
     except P2PError:
         return mark == UNREADABLE
     if mark:
-        return mark == mark_of(operation) or any(mark == _mark_at(body, at) for at in _EARLIER)
+        return mark == mark_of(operation) or any(
+            mark == _mark_at(body, at, decoder) for at in _EARLIER
+        )
     file = answer["ok"]["file"]
     return isinstance(operation, Publish) and (operation.name, operation.content) == (
         file["name"],
@@ -73,9 +75,9 @@ def is_same(body: Body, mark: int, answer: dict[str, Any]) -> bool:
     )
 
 
-def _mark_at(body: Body, version: int) -> int:
+def _mark_at(body: Body, version: int, decoder: Decoder) -> int:
     """Return the mark of an operation that first ran at ``version``, without its later fields."""
     try:
-        return mark_of(parse(body, version))
+        return mark_of(decoder.parse(body, version))
     except P2PError:
         return 0

@@ -10,17 +10,14 @@ from typing import Any, Final
 
 from tracker_raft.errors import BadRequest
 from tracker_raft.machine.legacy import decoding
-from tracker_raft.machine.names.retention import TRIMMED_MAX
+from tracker_raft.machine.other_parts import LaterFields
 from tracker_raft.protocol.commands import (
     DECLARED,
     RENEW_MANY,
     WRITES,
-    CommitStage,
     OpenSession,
     Operation,
     Publish,
-    PublishMany,
-    SetOwnRetention,
 )
 from tracker_raft.protocol.entries import ROW, SIGNED_ROW, Body, Entry, operation_name
 from tracker_raft.versions import (
@@ -43,7 +40,7 @@ LOG_OPERATIONS: Final = frozenset({*_LOGGED, *OUTSIDE_SESSIONS})
 """Names of all operations in the log. Any other stops the node."""
 ROW_OPERATIONS: Final = frozenset({Publish.op})
 """Names of the operations that may be arrays. Any other array stops the node."""
-WIDE: Final = (PublishMany.op, CommitStage.op, SetOwnRetention.op)
+WIDE: Final = tuple(op for op, cls in _LOGGED.items() if cls.width is not Operation.width)
 """The names of the operations that may take several positions in an entry (:func:`width`)."""
 
 
@@ -52,13 +49,7 @@ def width(body: Body) -> int:
     change."""
     if isinstance(body, tuple) or body.get("op") not in WIDE:
         return 1
-    if body["op"] == SetOwnRetention.op:
-        return TRIMMED_MAX
-    if body["op"] == CommitStage.op:
-        tags = body.get("tags")
-        return 1 + len(tags) if type(tags) is tuple else 1
-    names = body.get("names")
-    return max(1, len(names)) if type(names) is tuple else 1
+    return _LOGGED[body["op"]].width(body)
 
 
 def unknown(entry: Entry) -> str | None:
@@ -83,16 +74,22 @@ def unknown(entry: Entry) -> str | None:
     return None
 
 
-def parse(body: Body, version: int) -> Operation:
-    """Decode a declared operation, in a cluster at ``version``. Raises :class:`BadRequest`."""
-    if isinstance(body, tuple):
-        return _from_row(body)
-    op = body.get("op")
-    if type(op) is not str:
-        raise BadRequest(f"op is {type(op).__name__}, expected text")
-    if version < NEWEST:
-        return decoding.decode(_LOGGED[op], body, Features(version))
-    return _LOGGED[op].from_wire(body)
+class Decoder:
+    """Decodes logged operations. ``fleet`` knows the later fields of the fleet's."""
+
+    def __init__(self, fleet: LaterFields) -> None:
+        self._fleet = fleet
+
+    def parse(self, body: Body, version: int) -> Operation:
+        """Decode a declared operation, in a cluster at ``version``. Raises :class:`BadRequest`."""
+        if isinstance(body, tuple):
+            return _from_row(body)
+        op = body.get("op")
+        if type(op) is not str:
+            raise BadRequest(f"op is {type(op).__name__}, expected text")
+        if version < NEWEST:
+            return decoding.decode(_LOGGED[op], body, Features(version), self._fleet)
+        return _LOGGED[op].from_wire(body)
 
 
 def _from_row(body: tuple[Any, ...]) -> Publish:

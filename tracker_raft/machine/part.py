@@ -5,6 +5,7 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 
 from tracker_raft.machine.snapshot.table import Table
+from tracker_raft.protocol.changes import Place
 
 
 class StatePart(ABC):
@@ -14,6 +15,10 @@ class StatePart(ABC):
     def tables(self) -> tuple[Table, ...]:
         """Return the descriptions of how this part's rows are written, checked and loaded, in
         snapshot order."""
+
+    def end_entry(self, now_ms: int, place: Place) -> None:  # noqa: B027 most need none
+        """Finish an entry after its operations. ``place`` is the first log position behind theirs.
+        Only the parts in :attr:`Tables.ending` are called."""
 
 
 class TimedPart(StatePart):

@@ -58,6 +58,7 @@ from tracker_raft.machine.kept_reply import (
     units_of,
 )
 from tracker_raft.machine.names.record import NewName, bound
+from tracker_raft.machine.operations import Decoder
 from tracker_raft.machine.part import TimedPart
 from tracker_raft.machine.snapshot import row_checks
 from tracker_raft.machine.snapshot.digest import Digest
@@ -108,13 +109,19 @@ class SessionTable(TimedPart):
     """All open sessions."""
 
     def __init__(
-        self, limits: MachineLimits, digest: Digest, features: Features, accounts: AccountTable
+        self,
+        limits: MachineLimits,
+        digest: Digest,
+        features: Features,
+        accounts: AccountTable,
+        decoder: Decoder,
     ) -> None:
         self.opened = 0
         """The number of sessions ever opened, which is also the number of the newest one."""
         self._limits = limits
         self._digest = digest
         self._accounts = accounts
+        self._decoder = decoder
         self._now_ms = self._reported_ms = 0
         """The time of the last :meth:`expire`, and that time when the state hash was last updated.
         Sessions that changed since then were used no earlier."""
@@ -293,7 +300,7 @@ class SessionTable(TimedPart):
             return _answer(placed[0])
         index, position, mark, reply = placed
         answer = _answer(reply)
-        if not is_same(body, mark, answer):
+        if not is_same(body, mark, answer, self._decoder):
             raise SessionExpired(
                 f"write {seq} of session {number} was another operation; this one was not run. "
                 f"Clients must not share a session"

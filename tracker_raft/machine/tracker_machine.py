@@ -7,8 +7,8 @@ Rules
   either, which differs after loading a snapshot.
 * :meth:`TrackerMachine.apply` never raises, whatever the bytes. A refusal is a reply.
 * An entry first advances time, then ends expired leases and sessions, then runs its operations in
-  order, then a slice of the sweep (:mod:`~machine.swarm.sweep`). Time never goes back: an
-  older time in an entry is ignored.
+  order, then lets the parts finish it, such as by a slice of the sweep
+  (:mod:`~machine.swarm.sweep`). Time never goes back: an older time in an entry is ignored.
 * An unknown operation or a newer cluster version (:mod:`tracker_raft.versions`) stops the node
   **before** anything of the entry is applied. Skipping it would make this replica diverge.
 * A write runs exactly once (:mod:`tracker_raft.machine.sessions`). Only ``open_session`` and the
@@ -37,10 +37,10 @@ from tracker_raft.errors import (
     Unsupported,
 )
 from tracker_raft.machine.applied import Applied, Outcome
-from tracker_raft.machine.handlers import HANDLERS, Call
+from tracker_raft.machine.handlers.dispatch import HANDLERS, Call
 from tracker_raft.machine.kept_reply import UNREADABLE, mark_of
 from tracker_raft.machine.names.publishing import are_alike, kind_of, run_together
-from tracker_raft.machine.operations import OUTSIDE_SESSIONS, WIDE, parse, unknown, width
+from tracker_raft.machine.operations import OUTSIDE_SESSIONS, WIDE, unknown, width
 from tracker_raft.machine.part import TimedPart
 from tracker_raft.machine.snapshot import row_checks
 from tracker_raft.machine.snapshot.cursor import SnapshotCursor
@@ -48,7 +48,7 @@ from tracker_raft.machine.snapshot.digest import Digest
 from tracker_raft.machine.snapshot.loader import SnapshotLoader
 from tracker_raft.machine.swarm.overview import Overview
 from tracker_raft.machine.swarm.swarm_table import SwarmCapacity
-from tracker_raft.machine.tables import Tables
+from tracker_raft.machine.tables import DECODER, Tables
 from tracker_raft.machine.upgrades import raise_version
 from tracker_raft.protocol.access import Actor
 from tracker_raft.protocol.commands import (
@@ -97,16 +97,17 @@ class TrackerMachine:
         self.changes = tables.changes
         """The recent changes of names, for watches. Callers only read it."""
         self.placements = tables.placements
-        """The placements, which say what each agent should have. Callers only read them."""
+        """The placements, which say what each agent should have. Only the fleet reads them."""
         self.namespaces = tables.namespaces
         """The namespaces, which say who may see and write which names. Callers only read them."""
         self.settings = tables.settings
         """The replicated settings. Callers only read them."""
         self.rollover = tables.rollover
         """The state of the replacement of the certificate authorities. Callers only read it."""
-        self._sessions, self._registry = tables.sessions, tables.registry
+        self._sessions, self._registry, self._fleet = tables.sessions, tables.registry, tables.fleet
         self._timed = [part for part in tables.parts if isinstance(part, TimedPart)]
         self._expiring = [part for part in self._timed if type(part).expire is not TimedPart.expire]
+        self._ending = tables.ending
         self._by_kind = {table.kind: table for part in tables.parts for table in part.tables()}
         self._limits = limits
         self._changed: Callable[[], None] | None = None
@@ -123,7 +124,7 @@ class TrackerMachine:
         """Estimate the work of applying the operation ``op`` of ``size`` bytes to this state."""
         each, per_byte, per_name = COSTS.get(op, SMALL)
         if per_name:
-            each += per_name * min(len(self.placements.rollouts.current.all), NAMES_MAX)
+            each += per_name * min(self._fleet.placed, NAMES_MAX)
         return each + per_byte * size
 
     def apply(self, index: int, entry: bytes) -> Applied:
@@ -143,30 +144,24 @@ class TrackerMachine:
         stop = None if together else unknown(decoded)
         if stop is not None:
             return Applied((), f"entry {index}: {stop}")
-        tables, sessions, changes = self._tables, self._sessions, self.changes
+        sessions, changes = self._sessions, self.changes
         self.applied = sessions.index = index
         repeats = sessions.repeats
         self.time_ms = time_ms = max(decoded.time_ms, self.time_ms)
         self._registry.wall_ms = decoded.wall_ms if self.features.metadata else 0
-        for part in self._expiring:
-            part.expire(time_ms)
+        for timed in self._expiring:
+            timed.expire(time_ms)
         horizon, kept = changes.horizon, len(changes)
         positions: list[int] | None = None
         end = len(operations)
         if not together and any(operation_name(body) in WIDE for *_, body in operations):
             *positions, end = accumulate((width(body) for *_, body in operations), initial=0)
         outcomes = self._run(operations, positions or range(end), together)
-        tables.audit.end_entry(index, time_ms)
-        tables.sweep.run(time_ms, (index, end))
-        self.placements.end_entry(time_ms)
-        while self._registry.overdue.to_review:
-            place = max((index, end), (changes.place[0], changes.place[1] + 1))
-            if self._registry.drop_overdue(place):
-                self.placements.end_entry(time_ms)
-        changes.trim()
+        for part in self._ending:
+            part.end_entry(time_ms, (index, end))
         if self._changed and (len(changes) != kept or changes.horizon != horizon):
             self._changed()
-        if self._assigned and self.placements.has_changed:
+        if self._assigned and self._fleet.has_news:
             self._assigned()
         again = None
         if sessions.repeats > repeats:
@@ -197,10 +192,10 @@ class TrackerMachine:
     def _must_run_alone(self, publishes: Sequence[LoggedOperation]) -> bool:
         """Return whether these publishes must run one by one, because one needs a check of rights
         or ends a binding to an origin."""
-        namespaces, origins = self._tables.namespaces, self._tables.origins
+        namespaces, bound = self._tables.namespaces, self._tables.bound_names
         if namespaces and namespaces.concern(publishes):
             return True
-        return bool(origins) and origins.concern(publishes)
+        return bool(bound) and bound.concern(publishes)
 
     def _note_publishes(
         self, operations: Sequence[LoggedOperation], first: int, outcomes: Sequence[Outcome]
@@ -232,13 +227,13 @@ class TrackerMachine:
         self.changes.place = self.applied, position
         mark, actor = UNREADABLE, self._sessions.actor(session)
         try:
-            operation = parse(body, self.version)
+            operation = DECODER.parse(body, self.version)
             mark = mark_of(operation)
             self._tables.access.require_valid(actor)
             self.namespaces.check(actor, names_written(operation))
             call = Call(actor, self.time_ms, self.time_ms, position)
             ok = HANDLERS[type(operation)](operation, self._tables, call)
-            self.placements.rollouts.current.written_by(actor)
+            self._fleet.written_by(actor)
             if actor is not None:
                 self._tables.audit.note_write(position, actor, operation, ok)
             reply = {"ok": ok}
@@ -253,7 +248,7 @@ class TrackerMachine:
         op = body["op"]
         if op == RENEW_MANY:
             renewed = self._tables.swarm.renew(body.get("peers"), self.time_ms)
-            self.placements.renew(body["peers"], self.time_ms)
+            self._fleet.renew(body["peers"], self.time_ms)
             return renewed
         if op == OpenSession.op:
             secret_hash, by = body.get("secret_hash", b""), body.get("by")
@@ -262,7 +257,7 @@ class TrackerMachine:
             asked = check_int("version", body.get("version"), OLDEST, NEWEST)
             raise_version(self._tables, asked, self.time_ms)
             return {"version": self.version}
-        operation = parse(body, self.version)
+        operation = DECODER.parse(body, self.version)
         call = Call(None, self.time_ms, self.time_ms, position)
         return HANDLERS[type(operation)](operation, self._tables, call)
 
@@ -374,7 +369,7 @@ class TrackerMachine:
         """Whether ``actor`` may have the pieces of ``content``: it sees one of its names, or all
         names there are. A content that lost its last name may have been in a closed namespace."""
         sees = self.namespaces.view(actor)
-        if sees is not None and (hashed := self._tables.origins.hashed_name_of(content)):
+        if sees is not None and (hashed := self._tables.bound_names.hashed_name_of(content)):
             return sees(hashed)  # anybody can compute this id, and give it another name
         if sees is None or self._registry.is_seen(content, sees):
             return True
@@ -383,7 +378,7 @@ class TrackerMachine:
         if former := self._registry.former_name(content):  # a download may outlast its version
             return sees(former)
         # A reader chooses the id of a draft, so it must not open a published content.
-        is_draft = any(map(sees, self._tables.origins.names_of(content)))
+        is_draft = any(map(sees, self._tables.bound_names.names_of(content)))
         return is_draft and not self._registry.is_hidden(content, sees)
 
     def tracker_keys(self) -> list[str]:
@@ -431,9 +426,14 @@ class TrackerMachine:
     def leases_ending(self, after_ms: int, until_ms: int) -> Iterator[tuple[str, int]]:
         """Yield the peer and the time of the last renewal of each lease that ends in this period.
         An agent comes twice if it is in a swarm."""
-        both = self._tables.swarm, self.placements.progress
-        for _, peer, renewed_ms in merge(*(one.ending(after_ms, until_ms) for one in both)):
+        peers = self._tables.swarm.ending(after_ms, until_ms)
+        for _, peer, renewed_ms in merge(peers, self._fleet.leases_ending(after_ms, until_ms)):
             yield peer, renewed_ms
+
+    @property
+    def agents(self) -> int:
+        """The number of agents, with those that have gone."""
+        return self._fleet.agents
 
     def drops_mark(self) -> bytes:
         """Return a mark that changes when retention drops a version, or a backup lets one go."""

@@ -7,7 +7,7 @@ as a :class:`Publish`, which names the error.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from itertools import repeat
 from typing import Any, Final, NamedTuple, Self
 
@@ -197,6 +197,11 @@ class PublishMany(Operation):
         if not "".join(self.names).isascii():
             for name in self.names:
                 check_new_name(name)
+
+    @staticmethod
+    def width(body: Mapping[str, Any]) -> int:
+        names = body.get("names")
+        return max(1, len(names)) if type(names) is tuple else 1
 
     def audit(self, ok: Reply) -> AuditRows:
         unchanged = dict.fromkeys(ok["unchanged"])

@@ -91,6 +91,12 @@ class Operation:
         are replicated state, so other words for them need a new cluster version."""
         return iter(())
 
+    @staticmethod
+    def width(body: Mapping[str, Any]) -> int:
+        """Return the number of positions that the logged map ``body`` takes in its entry: one for
+        each possible change. ``body`` is not checked yet. The number is a replicated rule."""
+        return 1
+
     def to_wire(self) -> dict[str, Any]:
         """Return the request map ``{"op": name, field: value...}``, without the fields that have
         their default."""

@@ -2,8 +2,9 @@
 
 A version, or a copy of it, has *reasons* to stay. Whatever wants it gone is a *pressure*. It may go
 only if each of its reasons gives way to that pressure. Among the copies that may go, the lowest
-*rank* goes first. The trackers list their reasons in :mod:`tracker_raft.fleet.machine.reasons`, and
-a store lists its own in :mod:`peer.fleet.store.reasons`.
+*rank* goes first. The trackers list the reasons of a version in
+:mod:`tracker_raft.machine.names.retention`. Only the fleet has copies: see
+:mod:`tracker_raft.fleet.machine.reasons` and :mod:`peer.fleet.store.reasons`.
 
 The log depends on the trackers' rows, so a change to those needs a new cluster version.
 """

@@ -5,7 +5,8 @@
 
 from __future__ import annotations
 
-from typing import Final
+from collections.abc import Mapping
+from typing import Any, Final
 
 from tracker_raft.config import MachineLimits
 from tracker_raft.errors import BadRequest
@@ -31,6 +32,8 @@ from tracker_raft.protocol.roles import OPERATOR, PUBLISHER, READER
 from tracker_raft.protocol.signatures import check_signature, version_of
 
 VERSIONS_KEPT_MAX: Final = MachineLimits().versions_per_name_max
+TRIMMED_MAX: Final = 1_000
+"""The most versions of a name that one change of the retention drops."""
 RETREATS_MAX: Final = 8
 """The most versions by which the bare name can go back with the signatures of one undo."""
 OWN_KEPT_MAX: Final = 100
@@ -181,6 +184,10 @@ class SetOwnRetention(Operation):
     def __post_init__(self) -> None:
         check_name(self.name)
         check_int("versions_kept", self.versions_kept, 0, OWN_KEPT_MAX)
+
+    @staticmethod
+    def width(body: Mapping[str, Any]) -> int:
+        return TRIMMED_MAX
 
     def audit(self, ok: Reply) -> AuditRows:
         if ok["changed"]:

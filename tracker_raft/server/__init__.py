@@ -32,6 +32,4 @@ Modules, in reading order
 6. :mod:`.admin` answers for status, members and the log, and :mod:`.backups` serves snapshots.
 
 No request may stop a tracker: unexpected exceptions end at :mod:`tracker_raft.support.boundary`.
-
-:mod:`.read_extras` adds keys that only clients need to the replies of the state machine.
 """

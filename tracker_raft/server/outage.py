@@ -57,7 +57,7 @@ class Outage:
     def ended(self, machine: TrackerMachine, time_ms: int) -> None:
         """Start the fleet's time. ``machine`` has all that was logged before the outage, and
         ``time_ms`` is the logical time at which it ended."""
-        leases = max(machine.counts()["leases"], machine.placements.progress.agents)
+        leases = max(machine.counts()["leases"], machine.agents)
         self._is_over, self._ended_ms = False, time_ms
         self._extended.clear()
         self._until_ms = time_ms + 1000 * leases // RETURNS_PER_S

@@ -33,6 +33,7 @@ from tracker_raft.fleet.protocol.agents import check_labels_allowed
 from tracker_raft.fleet.protocol.turns import require_turns, soaks_too_early
 from tracker_raft.fleet.server.assignments import AssignmentBoard
 from tracker_raft.fleet.server.reach import Reach
+from tracker_raft.fleet.server.read_extras import EXTENDED, with_extras
 from tracker_raft.identity import rights
 from tracker_raft.identity.tickets import TicketSigner
 from tracker_raft.origins.mirror_counts import MirrorUse
@@ -66,7 +67,6 @@ from tracker_raft.server.leases import Leases
 from tracker_raft.server.own_signatures import check_signer
 from tracker_raft.server.owners import User, admit, check_secret
 from tracker_raft.server.peer_polls import PollCallback
-from tracker_raft.server.read_extras import EXTENDED, with_extras
 from tracker_raft.server.time_slices import RoundBudget
 from tracker_raft.server.watches import Watches
 from tracker_raft.server.write_queues import JOB_HOLD_S, WriteQueues

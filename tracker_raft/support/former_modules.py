@@ -98,7 +98,9 @@ SUCCESSORS: Final = {
         into="tracker_raft.origins.protocol",
     ),
     **_moved(
-        "assignments progress reach", out_of="tracker_raft.server", into="tracker_raft.fleet.server"
+        "assignments progress reach read_extras",
+        out_of="tracker_raft.server",
+        into="tracker_raft.fleet.server",
     ),
     **_moved(
         "agent_nemeses agents releases",

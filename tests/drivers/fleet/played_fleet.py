@@ -14,8 +14,8 @@ from tracker_raft import TrackerClient, TurnStep, errors
 from tracker_raft.cli import tags
 from tracker_raft.fleet.cli import placements, rollout
 from tracker_raft.fleet.protocol.copies import ready_mark
+from tracker_raft.fleet.server.read_extras import EXTENDED, with_extras
 from tracker_raft.protocol import commands
-from tracker_raft.server.read_extras import EXTENDED, with_extras
 
 
 class Fleet(TrackerClient):

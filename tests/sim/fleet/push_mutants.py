@@ -17,7 +17,6 @@ from tracker_raft.fleet.machine import pushes
 from tracker_raft.fleet.machine.copies.hosts_for import HostsFor
 from tracker_raft.fleet.machine.copies.table import CopyTable
 from tracker_raft.fleet.machine.pushes import PushTable
-from tracker_raft.machine.names.registry import Registry
 
 
 def publishes_first(real, push, version):
@@ -33,8 +32,8 @@ def staging_trims(real, table, wanted, *more):
     return reply
 
 
-def moves_the_first_tag(real, registry, name, version, tags, *more):
-    return real(registry, name, version, tags[:1], *more)
+def moves_the_first_tag(real, table, name, version, tags, *more):
+    return real(table, name, version, tags[:1], *more)
 
 
 def doubt_is_failure(real, transaction):
@@ -81,7 +80,7 @@ _BY_PROMISE = {
     },
     Promise.WHOLE: {
         "one-tag-moves": (
-            Registry, "release", moves_the_first_tag, stories.a_push_moves_the_name_and_its_tags),
+            PushTable, "_publish", moves_the_first_tag, stories.a_push_moves_the_name_and_its_tags),
         "commit-without-copies": (
             CopyTable, "is_complete", returns(True), stories.a_copy_is_lost_before_the_commit),
     },

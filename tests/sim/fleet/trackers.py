@@ -24,11 +24,11 @@ from tracker_raft.errors import (
     P2PError,
     from_wire,
 )
+from tracker_raft.fleet.server.read_extras import EXTENDED, with_extras
 from tracker_raft.machine import TrackerMachine
 from tracker_raft.machine.names.history import unpack
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.entries import pack_entry, pack_operation
-from tracker_raft.server.read_extras import EXTENDED, with_extras
 from tracker_raft.support.system.cancel import interrupting
 from tracker_raft.versions import NEWEST
 

@@ -2,7 +2,8 @@
 
 These are the fleet's tables of the replicated state (:mod:`tracker_raft.machine`).
 :mod:`.handlers` runs the operations on them, and :mod:`.legacy` has the rules of older cluster
-versions.
+versions. :mod:`.upgrades` migrates the tables when the version rises. The core calls them only
+through :mod:`.for_core` and, for each change of a name, :mod:`.pushed_versions`.
 
 A rollout halts in :mod:`.rollouts`. :func:`.rollouts.transitions.reported` records the failure of a
 host. Then :meth:`.rollouts.rollout.Rollout.is_halted` is true if the rollout has a limit, and no
@@ -28,7 +29,7 @@ Pushes
 
 Retention
 ---------
-* :mod:`.reasons` lists why a version stays, and :mod:`.overdue` remembers those that go when their
-  reasons end.
+* :mod:`.reasons` lists why a copy stays, and :mod:`.overdue` remembers the versions that go when
+  their reasons end.
 * :mod:`.retreats` lets the bare name go back when its newest version gives way to a push.
 """

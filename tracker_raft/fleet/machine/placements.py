@@ -36,6 +36,7 @@ from tracker_raft.fleet.machine.agents.table import AgentTable
 from tracker_raft.fleet.machine.copies.demands import Demand
 from tracker_raft.fleet.machine.copies.replies import PEERS_SHOWN
 from tracker_raft.fleet.machine.copies.table import CopyTable
+from tracker_raft.fleet.machine.pushed_versions import PushedVersions
 from tracker_raft.fleet.machine.rollouts.cluster import Rollouts
 from tracker_raft.fleet.machine.rollouts.limits import Limit
 from tracker_raft.fleet.machine.rollouts.members import Members
@@ -60,6 +61,7 @@ from tracker_raft.machine.snapshot.table import Row, Table, all_rows
 from tracker_raft.machine.swarm.swarm_table import SwarmTable
 from tracker_raft.origins.protocol.placed_repos import IMAGES, in_round, is_repo, mark_of
 from tracker_raft.protocol.access import Actor, check_key
+from tracker_raft.protocol.changes import Place
 from tracker_raft.protocol.commands import FileRecord, split_reference
 from tracker_raft.protocol.fields import is_wide_tag
 from tracker_raft.protocol.namespaces import namespace_of
@@ -97,6 +99,7 @@ class PlacementTable(TimedPart):
         features: Features,
         changes: ChangeHistory,
         registry: Registry,
+        pushed: PushedVersions,
         swarm: SwarmTable,
         namespaces: NamespaceTable,
         show: Callable[[FileRecord], dict[str, Any]],
@@ -112,13 +115,15 @@ class PlacementTable(TimedPart):
         self._features = features
         self._limits = limits
         self._digest = digest
+        self._changes = changes
         self._registry = registry
+        self._pushed = pushed
         self._namespaces = namespaces
         self._show = show
         self._agents = AgentTable(limits, digest)
         self._agents.is_revoked = is_revoked
         self._chosen = ChosenAgents(self._who_may_have, self._rights_stamp)
-        sources = registry, swarm, namespaces, self._agents, self._chosen
+        sources = registry, pushed, swarm, namespaces, self._agents, self._chosen
         self.copies = CopyTable(
             digest, features, *sources, self._placed, self._placed_on, self._reassign
         )
@@ -130,6 +135,7 @@ class PlacementTable(TimedPart):
             digest,
             features,
             registry,
+            pushed,
             namespaces,
             self._agents,
             self.copies,
@@ -257,8 +263,16 @@ class PlacementTable(TimedPart):
         self._chosen.watch(row[:2])
         return self.copies.demands.put(Demand(row[:2], row.on, row.copies, row.copies))
 
-    def end_entry(self, now_ms: int) -> None:
-        """Bring copies and rollouts up to date, after the operations of each entry."""
+    def end_entry(self, now_ms: int, place: Place) -> None:
+        """Bring copies and rollouts up to date, and drop the overdue versions that they no longer
+        need. Each drop may end further needs."""
+        self._settle(now_ms)
+        while self._pushed.overdue.to_review:
+            index, position = self._changes.place
+            if self._pushed.drop_overdue(self._registry, max(place, (index, position + 1))):
+                self._settle(now_ms)
+
+    def _settle(self, now_ms: int) -> None:
         self.copies.follow_names(now_ms)
         if self._entry_rights != self._namespaces.generation:
             self.copies.rights_changed(now_ms)

@@ -30,10 +30,12 @@ from tracker_raft.fleet.machine.attempts import BASE_NAMES_MAX, NEWEST, Attempt,
 from tracker_raft.fleet.machine.copies.table import CopyTable
 from tracker_raft.fleet.machine.jobs import Jobs
 from tracker_raft.fleet.machine.legacy import pushes9
+from tracker_raft.fleet.machine.pushed_versions import PushedVersions
 from tracker_raft.machine.names import record as naming
-from tracker_raft.machine.names.about import about_of
+from tracker_raft.machine.names.about import about_of, meta_in, with_descent, with_parent
 from tracker_raft.machine.names.descent import Descent
-from tracker_raft.machine.names.record import VersionHistory
+from tracker_raft.machine.names.history import ChangeHistory
+from tracker_raft.machine.names.record import Version, VersionHistory
 from tracker_raft.machine.names.registry import Registry
 from tracker_raft.machine.part import TimedPart
 from tracker_raft.machine.snapshot.table import Table
@@ -78,7 +80,9 @@ class PushTable(TimedPart):
 
     def __init__(
         self,
+        changes: ChangeHistory,
         registry: Registry,
+        pushed: PushedVersions,
         copies: CopyTable,
         jobs: Jobs,
         features: Features,
@@ -87,7 +91,9 @@ class PushTable(TimedPart):
         self.jobs = jobs
         self._releases_of = releases_of
         self._registry = registry
-        self._attempts = registry.attempts
+        self._changes = changes
+        self._pushed = pushed
+        self._attempts = pushed.attempts
         self._copies = copies
         self._features = features
 
@@ -306,14 +312,14 @@ class PushTable(TimedPart):
             keep = keep if asked > max(len(history.kept), registry.versions_kept(history)) else None
         if self._features.reference_histories:
             parent, descent = _descent(wanted, history, attempt)
-            registry.set_lineage(name, _lineage_after(wanted, history, number, parent))
+            self._set_lineage(name, _lineage_after(wanted, history, number, parent))
         else:
             parent, descent = (
                 wanted.parent or max(map(history.tagged, wanted.tags), default=0),
                 None,
             )
         parent *= self._features.lineage and parent < number and history.has(parent)
-        registry.release(name, version if is_new else None, tags, actor, keep, parent, descent)
+        self._publish(name, version if is_new else None, tags, actor, keep, parent, descent)
         self.jobs.committed(name, wanted.job, wanted.content if self._features.job_results else b"")
         for gone in filter(None, map(history.find, wanted.takes_out)):
             self.jobs.taken_out(name, gone.content)
@@ -329,10 +335,42 @@ class PushTable(TimedPart):
             "created": is_new,
         }
 
+    def _publish(
+        self,
+        name: str,
+        version: Version | None,
+        tags: Sequence[ops.Tag],
+        actor: Actor | None,
+        keep: int | None,
+        parent: int,
+        descent: Descent | None,
+    ) -> None:
+        """Add a staged version and move tags, which the caller has checked. Each change has a log
+        position of its own. ``keep`` becomes the name's retention when the entry ends."""
+        registry, (index, position) = self._registry, self._changes.place
+        history = registry.history(name)
+        if keep is not None and history.kept:  # the former number must drop nothing
+            registry.store(name, history._replace(keep=len(history.kept) + 1))
+        if version is not None:
+            about = with_parent(registry.about(actor, meta_in(version.about)), parent)
+            about = with_descent(about, descent or Descent())
+            registry.add_staged(name, version._replace(about=about), actor)
+        for at, tag in enumerate(tags, position + 1):
+            self._changes.place = index, at
+            registry.tag(tag, by_push=True)
+        if keep is not None:
+            registry.store(name, registry.history(name)._replace(keep=keep))
+            registry.note_retention(name)
+
+    def _set_lineage(self, name: str, versions: Sequence[Version]) -> None:
+        """Store the versions of ``name`` as a function of :mod:`.lineage` has returned them."""
+        if versions:
+            self._registry.store(name, self._registry.history(name)._replace(kept=versions))
+
     def _after_retreat(self, wanted: ops.CommitStage, attempt: Attempt) -> ops.CommitStage:
         """Return a commit that expects the newest version in place of one that has given way. A
         job that has built on that one must be planned again."""
-        gone = self._registry.retreats.of(wanted.name)
+        gone = self._pushed.retreats.of(wanted.name)
         if not gone.versions or attempt.base in gone.contents:
             return wanted
         history = self._registry.history(wanted.name)
@@ -362,7 +400,7 @@ class PushTable(TimedPart):
 
     def withdraw(self, wanted: ops.Withdraw, now_ms: int) -> None:
         name, registry = wanted.name, self._registry
-        registry.set_lineage(name, lineage.withdrawn(registry.history(name), wanted))
+        self._set_lineage(name, lineage.withdrawn(registry.history(name), wanted))
         descent = lineage.descent_of(registry.history(name), wanted.version)
         winner = self._attempts.get(name, wanted.content)
         if winner and winner.version == wanted.version and descent.is_job and descent.stands_for:
@@ -404,7 +442,7 @@ class PushTable(TimedPart):
 
     def _release_base(self, attempt: Attempt) -> None:
         for name in self._registry.names_of(attempt.base, BASE_NAMES_MAX) if attempt.base else ():
-            self._registry.overdue.review(name)
+            self._pushed.overdue.review(name)
 
     def forget(self, name: str) -> None:
         """Forget the ended pushes of a removed name, whose version numbers begin again. Pushes with
@@ -497,7 +535,7 @@ def _descent(
 
 def _lineage_after(
     wanted: ops.CommitStage, history: VersionHistory, version: int, parent: int
-) -> Sequence[naming.Version]:
+) -> Sequence[Version]:
     """Return the present versions of a name as the commit of ``version`` leaves them."""
     top, tags = parent, _provisional_for(wanted)
     if history.has(version):

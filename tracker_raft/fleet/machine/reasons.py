@@ -1,7 +1,7 @@
-"""Lists the trackers' reasons why a version stays, and why a host's copy of it stays. Pure.
+"""Lists the trackers' reasons why a host's copy of a version stays. Pure.
 
 :mod:`tracker_raft.protocol.reasons` says what overrides each. Nothing here knows what wants a
-version gone.
+copy gone.
 """
 
 from __future__ import annotations
@@ -9,24 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from tracker_raft.machine.names.record import VersionHistory
 from tracker_raft.protocol.reasons import Reason
-
-Uses = Iterable[tuple[int, Reason]]
-"""The numbers of the versions that rollouts and pushes use, each with how."""
-
-
-def version_reasons(history: VersionHistory, newest: int, uses: Uses) -> dict[int, set[Reason]]:
-    """Return the reasons of each version of a name that retains its ``newest`` ones."""
-    first = len(history.kept) - newest
-    found = {
-        one.version: {Reason.RETAINED} if at >= first else set()
-        for at, one in enumerate(history.kept)
-    }
-    for version, reason in (*((at, Reason.TAGGED) for _, at in history.tags), *uses):
-        if version in found:
-            found[version].add(reason)
-    return found
 
 
 class Copy(NamedTuple):

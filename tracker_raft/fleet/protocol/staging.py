@@ -6,7 +6,8 @@ the process that runs it.
 
 from __future__ import annotations
 
-from typing import Final
+from collections.abc import Mapping
+from typing import Any, Final
 
 from tracker_raft.errors import BadRequest, Conflict, Unsupported
 from tracker_raft.fleet.protocol.copies import KEPT_COPIES_MAX, KeepVersion
@@ -298,6 +299,11 @@ class CommitStage(Operation):
         for pointer in self.pointers:
             if time_of(check_signature("pointer", pointer)) != time_of(self.signature):
                 raise BadRequest("a pointer has another time than the signature")
+
+    @staticmethod
+    def width(body: Mapping[str, Any]) -> int:
+        tags = body.get("tags")
+        return 1 + len(tags) if type(tags) is tuple else 1
 
     def audit(self, ok: Reply) -> AuditRows:
         if ok["committed"]:

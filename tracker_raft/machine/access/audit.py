@@ -107,7 +107,7 @@ class AuditTrail(StatePart):
         for offset, name, detail in operation.audit(ok):
             self.note(position + offset, actor, operation.op, name, detail)
 
-    def end_entry(self, index: int, time_ms: int) -> None:
+    def end_entry(self, now_ms: int, place: Place) -> None:
         """Store what was noted since the last call, and drop old runs."""
         if not self._new:
             return
@@ -120,10 +120,10 @@ class AuditTrail(StatePart):
                 for position, actor, *more in deeds
             ]
             packed = self._pack(([*actors], rows))
-            self._put((index, deeds[0][0]), AuditRun(time_ms, len(deeds), packed))
+            self._put((place[0], deeds[0][0]), AuditRun(now_ms, len(deeds), packed))
         while self._count - next(iter(self._runs.values())).size >= self._rows_max:
-            place, run = self._runs.popitem(last=False)
-            self._digest.remove("audit", *place, *run)
+            oldest, run = self._runs.popitem(last=False)
+            self._digest.remove("audit", *oldest, *run)
             self._count -= run.size
 
     def _put(self, place: Place, run: AuditRun) -> None:

@@ -1,13 +1,18 @@
 """Handles the operations on namespaces, role requests and quotas. Pure."""
 
+from __future__ import annotations
+
 from functools import partial
+from typing import TYPE_CHECKING
 
 from tracker_raft.errors import Conflict, Forbidden, NotFound, Unsupported
 from tracker_raft.machine.access.namespaces import is_within, rules
 from tracker_raft.machine.handlers.dispatch import Call, handler
-from tracker_raft.machine.tables import Tables
 from tracker_raft.protocol import commands as ops
 from tracker_raft.protocol.operation import Reply
+
+if TYPE_CHECKING:
+    from tracker_raft.machine.tables import Tables
 
 
 @handler
@@ -59,7 +64,7 @@ def dissolve_namespace(op: ops.DissolveNamespace, tables: Tables, call: Call) ->
     tables.namespaces.dissolve(op, call.actor)
     tables.requests.dissolved(op.namespace)
     tables.publishers.forget(op.namespace)
-    _notify_agents(op.namespace, tables)
+    tables.fleet.publishers_changed(op.namespace)
     return {}
 
 
@@ -67,7 +72,7 @@ def dissolve_namespace(op: ops.DissolveNamespace, tables: Tables, call: Call) ->
 def sign_publishers(op: ops.SignPublishers, tables: Tables, call: Call) -> Reply:
     tables.namespaces.owned(op.namespace, _identified(call))
     tables.publishers.append(op, call.key)
-    _notify_agents(op.namespace, tables)
+    tables.fleet.publishers_changed(op.namespace)
     return {}
 
 
@@ -75,13 +80,6 @@ def sign_publishers(op: ops.SignPublishers, tables: Tables, call: Call) -> Reply
 def publishers(op: ops.ReadPublishers, tables: Tables, call: Call) -> Reply:
     is_seen = tables.namespaces.sees(call.actor, op.namespace)
     return {"lists": [*tables.publishers.chain(op.namespace)] if is_seen else []}
-
-
-def _notify_agents(namespace: str, tables: Tables) -> None:
-    """Notify agents that the placed names in ``namespace`` have changed. Their records carry the
-    time of the namespace's publisher list."""
-    placed = (row.name.partition("@")[0] for row in tables.placements.rows())
-    tables.placements.names_changed(one for one in placed if ops.namespace_of(one) == namespace)
 
 
 @handler

@@ -1,11 +1,17 @@
 """Handles the operations on sessions, backups, the audit trail, tokens, keys and authorities.
 Pure."""
 
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
 from tracker_raft.errors import Conflict
 from tracker_raft.machine.handlers.dispatch import Call, handler
-from tracker_raft.machine.tables import Tables
 from tracker_raft.protocol import commands as ops
 from tracker_raft.protocol.operation import ID_CHARS, Reply
+
+if TYPE_CHECKING:
+    from tracker_raft.machine.tables import Tables
 
 
 @handler
@@ -75,7 +81,7 @@ def revoke(op: ops.Revoke, tables: Tables, call: Call) -> Reply:
     owner = tables.access.revoke(op.key, call.time_ms)
     tables.requests.forget_key(op.key)
     tables.accounts.revoke(op.key)
-    tables.placements.rollouts.current.hosts_retired()
+    tables.fleet.key_revoked()
     return owner
 
 

@@ -8,12 +8,14 @@ the namespaces of the declared names. A read's handler hides the names of closed
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from typing import Any, Final, TypeVar, get_type_hints
+from typing import TYPE_CHECKING, Any, Final, TypeVar, get_type_hints
 
-from tracker_raft.machine.tables import Tables
 from tracker_raft.protocol.commands import DECLARED, Actor
 from tracker_raft.protocol.operation import Kind, Operation, Reply
 from tracker_raft.support.structs import dataclass
+
+if TYPE_CHECKING:
+    from tracker_raft.machine.tables import Tables
 
 
 @dataclass(slots=True)
@@ -36,14 +38,15 @@ class Call:
         return "" if self.actor is None else self.actor.key
 
 
-Handler = Callable[[Any, Tables, Call], Reply]
+Handler = Callable[[Any, "Tables", Call], Reply]
 H = TypeVar("H", bound=Handler)
 HANDLERS: Final[dict[type[Operation], Handler]] = {}
 
 
 def handler(function: H) -> H:
     """Register ``function`` for the operation that its parameter ``op`` is annotated with."""
-    cls: type[Operation] = get_type_hints(function)["op"]
+    # The module of ``Tables`` imports the handlers, so they import it only for type checking.
+    cls: type[Operation] = get_type_hints(function, localns={"Tables": object})["op"]
     if DECLARED.get(cls.op) is not cls or not _needs_handler(cls):
         raise TypeError(f"{cls.__name__} is not a logged operation or read of protocol/commands.py")
     if HANDLERS.setdefault(cls, function) is not function:

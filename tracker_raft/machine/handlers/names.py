@@ -1,12 +1,17 @@
 """Handles the operations on names, versions, tags and the retention policy. Pure."""
 
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
 from tracker_raft.errors import Conflict, NotFound
-from tracker_raft.fleet.machine.rooms import rooms_for
 from tracker_raft.machine.handlers.dispatch import Call, handler
 from tracker_raft.machine.names.record import VersionHistory
-from tracker_raft.machine.tables import Tables
 from tracker_raft.protocol import commands as ops
 from tracker_raft.protocol.operation import Reply
+
+if TYPE_CHECKING:
+    from tracker_raft.machine.tables import Tables
 
 
 @handler
@@ -17,18 +22,18 @@ def publish(op: ops.Publish, tables: Tables, call: Call) -> Reply:
             f"{op.name!r} is version {newest}, expected {op.expected_newest}; nothing was changed"
         )
     if op.gives_up:
-        tables.placements.rollouts.current.require_unfinished(op.name, op.gives_up)
+        tables.fleet.require_unfinished(op.name, op.gives_up)
     published = tables.registry.publish(op, op.signature, call.actor)
-    tables.origins.forget(op.name)
+    tables.bound_names.forget(op.name)
     return published
 
 
 @handler
 def publish_many(op: ops.PublishMany, tables: Tables, call: Call) -> Reply:
     published = tables.registry.publish_many(op, call.actor)
-    if tables.origins:
+    if tables.bound_names:
         for name in op.names:
-            tables.origins.forget(name)
+            tables.bound_names.forget(name)
     return published
 
 
@@ -36,14 +41,14 @@ def publish_many(op: ops.PublishMany, tables: Tables, call: Call) -> Reply:
 def remove(op: ops.Remove, tables: Tables, call: Call) -> Reply:
     removed = tables.registry.remove(op)
     if tables.registry.is_new(name := ops.split_reference(op.name)[0]):
-        tables.pushes.forget(name)
+        tables.fleet.name_removed(name)
     return removed
 
 
 @handler
 def tag(op: ops.Tag, tables: Tables, call: Call) -> Reply:
     if op.gives_up:
-        tables.placements.rollouts.current.require_unfinished(f"{op.name}@{op.tag}", op.gives_up)
+        tables.fleet.require_unfinished(f"{op.name}@{op.tag}", op.gives_up)
     return tables.registry.tag(op)
 
 
@@ -78,7 +83,7 @@ def retention_of(op: ops.RetentionOf, tables: Tables, call: Call) -> Reply:
     kept = tables.registry.versions_kept(history)
     tagged = {version for _, version in history.tags}
     passing = [one for one in history.kept[:-kept] if one.version not in tagged]
-    rooms = rooms_for(tables.placements, op.name, [*passing, *history.kept[-kept:]], op.agents)
+    rooms = tables.fleet.rooms_for(op.name, [*passing, *history.kept[-kept:]], op.agents)
     return {"versions_kept": kept, "rooms": rooms}
 
 
@@ -156,7 +161,7 @@ def _record(reference: str, tables: Tables, call: Call) -> ops.FileRecord:
     try:
         return tables.registry.by_name_or_staged(reference)
     except NotFound:
-        if reference in tables.origins:
+        if reference in tables.bound_names:
             raise NotFound(
                 f"{reference!r} is bound to an origin and not published yet; 'p2p-cluster get' "
                 f"reads it there"

@@ -1,13 +1,18 @@
 """Handles the operations that record and list the peers that serve a content. Pure."""
 
+from __future__ import annotations
+
 from contextlib import suppress
+from typing import TYPE_CHECKING
 
 from tracker_raft.errors import LimitReached
 from tracker_raft.machine.access.namespaces import View
 from tracker_raft.machine.handlers.dispatch import Call, handler
-from tracker_raft.machine.tables import Tables
 from tracker_raft.protocol import commands as ops
 from tracker_raft.protocol.operation import Reply
+
+if TYPE_CHECKING:
+    from tracker_raft.machine.tables import Tables
 
 
 @handler
@@ -50,13 +55,13 @@ def peers(op: ops.Peers, tables: Tables, call: Call) -> Reply:
 
 def _is_hidden(tables: Tables, content: bytes, sees: View) -> bool:
     """Return whether ``content`` has names, and the caller may see none of them."""
-    if hashed := tables.origins.hashed_name_of(content):
+    if hashed := tables.bound_names.hashed_name_of(content):
         return not sees(hashed)
     if tables.registry.staged_with(content):
         return not (
             tables.registry.staged_with(content, sees) or tables.registry.is_seen(content, sees)
         )
-    drafts = tables.origins.names_of(content)
+    drafts = tables.bound_names.names_of(content)
     if drafts and not tables.registry.names_of(content, 1):
         return not any(map(sees, drafts))
     return tables.registry.is_hidden(content, sees)

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 
 from tracker_raft.errors import LimitReached
-from tracker_raft.fleet.machine.reasons import Uses
 from tracker_raft.machine.names.record import Version, VersionHistory
+from tracker_raft.machine.names.retention import Uses
 
 
 def staying(

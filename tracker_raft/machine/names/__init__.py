@@ -2,7 +2,9 @@
 
 * :mod:`.registry` is the table of names. Read it first.
 * :mod:`.record` packs the versions and tags of one name into bytes.
-* :mod:`.retention` remembers the dropped versions, and :mod:`.backed_up` those of the last backup.
+* :mod:`.retention` says why a version stays, and remembers the dropped ones. :mod:`.backed_up`
+  remembers those of the last backup.
+* :mod:`.release_rules` is the interface of what pushes and rollouts add.
 * :mod:`.about` has the time, the publisher and the metadata of a version, and :mod:`.descent`
   encodes what a push adds to that.
 * :mod:`.name_index` keeps the names sorted, and :mod:`.content_index` finds those of a content.

@@ -194,8 +194,8 @@ class ChangeHistory(StatePart):
             run = tuple(bound[start : start + RUN_MAX])
             self._store((self._bound_at, run[0][0], "", run), len(run))
 
-    def trim(self) -> None:
-        """Drop old changes. Called at the end of each entry."""
+    def end_entry(self, now_ms: int, place: Place) -> None:
+        """Store the entry's publishes, and drop old changes."""
         self._end_run()
         if len(self._stored) - len(self._hashes) >= WAITING_MAX:
             self.settle()

@@ -4,12 +4,12 @@ Rules
 -----
 * A name has versions 1, 2, 3..., of which the newest ``versions_per_name_max`` are kept. A number
   is never reused while the name exists. Removing the last version removes the name.
-* A new version drops those that have no reason to stay (:mod:`~machine.names.reasons`).
+* A new version drops those that have no reason to stay (:mod:`~machine.names.retention`).
 * Publishing the newest content again changes nothing, unless it comes with other metadata. That,
   like other content, makes the next version and needs ``replace``.
 * The content id determines size, manifest length and piece length. A publish with the same id and
   other values is refused.
-* A push reserves its number (:mod:`~machine.pushes`), so numbers can have gaps.
+* A push reserves its number (:mod:`~machine.names.release_rules`), so numbers can have gaps.
 * What each key has published is counted (:mod:`tracker_raft.machine.access.accounts`).
 
 Storage
@@ -24,7 +24,7 @@ and the order of Python strings are the same.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from hashlib import blake2b
 from itertools import islice, repeat
@@ -35,22 +35,15 @@ import msgpack
 
 from tracker_raft.config import MachineLimits
 from tracker_raft.errors import BadRequest, Conflict, LimitReached, NotFound
-from tracker_raft.fleet.machine import lineage
-from tracker_raft.fleet.machine.attempts import Attempts
-from tracker_raft.fleet.machine.legacy import pushes9
-from tracker_raft.fleet.machine.overdue import Overdue
-from tracker_raft.fleet.machine.reasons import Uses, version_reasons
-from tracker_raft.fleet.machine.retreats import Retreats
 from tracker_raft.machine.access.accounts import Account, AccountTable
 from tracker_raft.machine.access.namespaces import View
 from tracker_raft.machine.legacy import retention7
 from tracker_raft.machine.names import record as naming
-from tracker_raft.machine.names.about import About, about_of, meta_in, with_descent, with_parent
+from tracker_raft.machine.names.about import About, about_of
 from tracker_raft.machine.names.about import to_wire as about_to_wire
 from tracker_raft.machine.names.backed_up import BackedUp
 from tracker_raft.machine.names.checks import check_files
 from tracker_raft.machine.names.content_index import ContentIndex
-from tracker_raft.machine.names.descent import Descent
 from tracker_raft.machine.names.history import ChangeHistory
 from tracker_raft.machine.names.name_index import NameIndex
 from tracker_raft.machine.names.record import (
@@ -63,7 +56,8 @@ from tracker_raft.machine.names.record import (
     not_found,
     row_of,
 )
-from tracker_raft.machine.names.retention import TRIMMED_MAX, DroppedContents
+from tracker_raft.machine.names.release_rules import ReleaseRules, StagedVersions
+from tracker_raft.machine.names.retention import DroppedContents, Uses, version_reasons
 from tracker_raft.machine.part import StatePart
 from tracker_raft.machine.settings import ReplicatedSettings
 from tracker_raft.machine.snapshot.digest import Digest
@@ -88,6 +82,7 @@ from tracker_raft.protocol.commands import (
 from tracker_raft.protocol.name_patterns import NamePattern
 from tracker_raft.protocol.reasons import Pressure, Reason, standing
 from tracker_raft.protocol.records import TAGS_MAX
+from tracker_raft.protocol.retention import TRIMMED_MAX
 from tracker_raft.protocol.signatures import are_for_first_versions, time_of
 from tracker_raft.versions import Features
 
@@ -130,15 +125,14 @@ class Registry(StatePart):
         settings: ReplicatedSettings,
         unseeded: UnseededContents,
         accounts: AccountTable,
+        staged: StagedVersions,
+        rules: ReleaseRules,
     ) -> None:
         self.versions = 0
         """The total number of versions of all names."""
         self.wall_ms = 0
         """The Unix time of the current entry. If it is 0, new versions record no time or
         publisher."""
-        self.used_by_rollouts: Callable[[str], Uses] = lambda name: ()
-        self.overdue = Overdue(digest)
-        self.retreats = Retreats(digest)
         self.backed_up = BackedUp(digest, settings)
         self._features = features
         self._dropped = DroppedContents(digest)
@@ -148,8 +142,8 @@ class Registry(StatePart):
         self._settings = settings
         self._unseeded = unseeded
         self.accounts = accounts
-        self.attempts = Attempts(digest)
-        """Pushes, with the versions that they have staged."""
+        self._staged = staged
+        self._rules = rules
         self._files: WideDict[str, bytes] = WideDict()
         self._count = 0
         self._names = NameIndex()
@@ -171,7 +165,7 @@ class Registry(StatePart):
         file = naming.fields_of(wanted, signature, self.about(actor, naming.meta_of(wanted)))
         if wanted.name not in self._files:
             self.accounts.require(account, 1, wanted.size)
-            if wanted.name not in self.attempts:
+            if wanted.name not in self._staged:
                 return self._bind(file, signature, account)
             naming.require_next(wanted.name, signature, self._reserved(wanted.name))
             self._require_name(wanted.name)
@@ -187,12 +181,11 @@ class Registry(StatePart):
         if is_repeat:
             return {"file": newest.record(wanted.name, history.tags).to_wire(), "created": False}
         version = Version.of(history.highest + 1, file, account.id)
-        is_undo = isinstance(wanted, Publish) and wanted.expected_newest
-        if is_undo and self._features.reference_histories:
-            version = lineage.published_again(history, version)
+        if isinstance(wanted, Publish) and wanted.expected_newest:  # an undo
+            version = self._rules.published_again(history, version)
         stay = self._staying(wanted.name, history, version.version)
         self._replace(wanted.name, history, version.version, [*stay, version], drops=True)
-        self._note_overdue(wanted.name)
+        self.note_retention(wanted.name)
         return {"file": version.record(wanted.name, history.tags).to_wire(), "created": True}
 
     def about(self, actor: Actor | None, meta: str = "") -> About:
@@ -221,81 +214,50 @@ class Registry(StatePart):
         return self._changes.place[0]
 
     def uses(self, name: str) -> Uses:
-        yield from self.used_by_rollouts(name)
-        if bases := self.attempts.bases:
-            kept = self.versions_of(name)
-            yield from ((one.version, Reason.IN_USE) for one in kept if one.content in bases)
+        """Return the versions of ``name`` that pushes and rollouts use."""
+        return self._rules.uses(name, self.history(name))
 
-    def _may_go(self, name: str, pressure: Pressure, newest: int | None = None) -> set[int]:
+    def may_go(self, name: str, pressure: Pressure, newest: int | None = None) -> set[int]:
         """Return the versions of ``name`` that have no reason to stay under ``pressure``."""
         history = self.history(name)
         newest = self.versions_kept(history) if newest is None else newest
-        reasons = version_reasons(history, newest, self.uses(name))
+        reasons = version_reasons(history, newest, self._rules.uses(name, history))
         return {version for version, why in reasons.items() if not standing(why, pressure)}
 
-    def _outdated(self, name: str) -> set[int]:
+    def outdated(self, name: str) -> set[int]:
         """Return the versions that neither a tag nor the number of versions retains."""
         history = self.history(name)
         if len(history.kept) <= (newest := self.versions_kept(history)):
             return set()
         return {version for version, why in version_reasons(history, newest, ()).items() if not why}
 
-    def _note_overdue(self, name: str) -> None:
+    def note_retention(self, name: str) -> None:
+        """Record that the retention of ``name`` has been applied."""
         if self._features.reasons:
-            self.overdue.put(name, self._outdated(name))
-            self.overdue.review(name)
-
-    def overdue_versions(self, name: str) -> set[int]:
-        noted = self.overdue.of(name)
-        return noted and noted & self._outdated(name)
-
-    def drop_overdue(self, place: Place) -> int:
-        """Drop the overdue versions whose reasons have ended in this entry, each as a change from
-        ``place`` on. Return how many went."""
-        due, self.overdue.to_review, count = self.overdue.to_review, {}, 0
-        for name, evicted in sorted(due.items()):
-            self.overdue.put(name, overdue := self.overdue_versions(name))
-            kept, going = self.versions_of(name), self._may_go(name, Pressure.RETENTION)
-            if gave_way := {one.version for one in kept if one.content in evicted}:
-                going |= gave_way & self._may_go(name, Pressure.NEXT_VERSION)
-            versions = [one for one in kept if one.version in going and one.version in overdue]
-            count += len(self._drop(name, versions, (place[0], place[1] + count)))
-        given_up, self.overdue.given_up = self.overdue.given_up, set()
-        for name, version in sorted(given_up):
-            kept, going = self.versions_of(name), self._may_go(name, Pressure.NEXT_VERSION)
-            versions = [one for one in kept if one.version == version and version in going]
-            if versions and len(kept) > 1:  # else the name would end, and its numbers begin again
-                self._give_up(name, versions[0], (place[0], place[1] + count))
-                count += 1
-        return count
-
-    def _give_up(self, name: str, going: Version, place: Place) -> None:
-        history, retreat = self.history(name), self.retreats.of(name)
-        *left, newest = history.kept
-        if going.version != newest.version:
-            self._drop(name, [going], place)
-            return
-        self._changes.place, pointer = place, retreat.pointer_to(left[-1].version)
-        self._replace(name, history, history.highest, left, pointer, drops=True)
-        self.retreats.put(name, retreat.after(going.version, going.content))
+            self._rules.retention_applied(name, self.outdated(name))
 
     def surplus(self, name: str) -> list[Version]:
         """Return the versions of ``name`` that its retention does not keep."""
-        going = self._outdated(name) and self._may_go(name, Pressure.RETENTION)
+        going = self.outdated(name) and self.may_go(name, Pressure.RETENTION)
         return [one for one in self.versions_of(name) if one.version in going][:TRIMMED_MAX]
 
     def trim(self, name: str, place: Place) -> list[int]:
         """Drop the surplus versions, each as a change from ``place`` on. Return their numbers."""
-        dropped = self._drop(name, self.surplus(name), place)
-        self._note_overdue(name)
+        dropped = self.drop(name, self.surplus(name), place)
+        self.note_retention(name)
         return dropped
 
-    def _drop(self, name: str, versions: Sequence[Version], place: Place) -> list[int]:
+    def drop(
+        self, name: str, versions: Sequence[Version], place: Place, pointer: bytes = b""
+    ) -> list[int]:
+        """Drop versions for retention, each as a change from ``place`` on, and return their
+        numbers. ``pointer`` is the signed statement of which version is then the newest."""
         going = {one.version: one for one in versions}
         if going:
             history, self._changes.place = self.history(name), place
             left = [one for one in history.kept if one.version not in going]
-            self._replace(name, history, history.highest, left, drops=True)  # notes the first
+            # This notes the first change, and the loop notes the others.
+            self._replace(name, history, history.highest, left, pointer, drops=True)
             for at, one in enumerate([*going.values()][1:], place[1] + 1):
                 self._changes.place = place[0], at
                 self._changes.note(name, [one, left[-1]], left[-1:])
@@ -306,7 +268,7 @@ class Registry(StatePart):
         if not (history := self.history(name)).kept:
             raise not_found(name, None, history)
         if is_changed := keep != history.keep:
-            self._pack_again(name, history._replace(keep=keep))
+            self.store(name, history._replace(keep=keep))
         return {"changed": is_changed, "dropped": self.trim(name, self._changes.place)}
 
     def drops_mark(self) -> bytes:
@@ -382,32 +344,9 @@ class Registry(StatePart):
                 f"nothing was published. Remove some with 'p2p-cluster untag', or give fewer"
             )
 
-    def release(
-        self,
-        name: str,
-        version: Version | None,
-        tags: Sequence[Tag],
-        actor: Actor | None,
-        keep: int | None = None,
-        parent: int = 0,
-        descent: Descent | None = None,
-    ) -> None:
-        """Add a staged version and move tags, which the caller has checked. Each change has a log
-        position of its own. ``keep`` becomes the name's retention when the entry ends."""
-        index, position = self._changes.place
-        history = self.history(name)
-        if keep is not None and history.kept:  # the former number must drop nothing
-            self._pack_again(name, history._replace(keep=len(history.kept) + 1))
-        if version is not None:
-            about = with_parent(self.about(actor, meta_in(version.about)), parent)
-            about = with_descent(about, descent or Descent())
-            self._add(name, version._replace(account=self._account_of(actor).id, about=about))
-        for at, tag in enumerate(tags, position + 1):
-            self._changes.place = index, at
-            self.tag(tag, by_push=True)
-        if keep is not None:
-            self._pack_again(name, self.history(name)._replace(keep=keep))
-            self._note_overdue(name)
+    def add_staged(self, name: str, version: Version, actor: Actor | None) -> None:
+        """Add a version that ``actor`` has staged, after :meth:`require_room`."""
+        self._add(name, version._replace(account=self._account_of(actor).id))
 
     def _staying(self, name: str, history: VersionHistory, version: int) -> Sequence[Version]:
         """Return the versions that stay when ``version`` is added. If it is not the newest, it
@@ -419,7 +358,7 @@ class Registry(StatePart):
         newest = self.versions_kept(history) - 1 if is_newest else len(history.kept)
         if len(history.kept) <= newest:
             return history.kept
-        going = self._may_go(name, Pressure.RETENTION, newest)
+        going = self.may_go(name, Pressure.RETENTION, newest)
         return [one for one in history.kept if one.version not in going]
 
     def _add(self, name: str, version: Version) -> None:
@@ -435,21 +374,21 @@ class Registry(StatePart):
             self._note_move(name, None)
         self._replace(name, history, max(history.highest, version.version), after, drops=True)
         if after[-1] is version:
-            self._note_overdue(name)
+            self.note_retention(name)
 
     def homes(self, names: Sequence[str]) -> Homes | None:
         """Return the table shard of each of these distinct names, for :meth:`bind`. None means that
         a name exists or is being pushed, or that the limit is reached."""
         if len(names) > self._limits.files_max - self._count:
             return None
-        if self.attempts and any(name in self.attempts for name in names):
+        if self._staged and any(name in self._staged for name in names):
             return None
         homes = self._files.homes(names)
         return None if any_in(homes, names) else homes
 
     def is_free(self, name: str) -> bool:
         """Whether ``name`` is new, has no push, and the limit is not reached."""
-        is_new = name not in self._files and name not in self.attempts
+        is_new = name not in self._files and name not in self._staged
         return is_new and self._count < self._limits.files_max
 
     def is_new(self, name: str) -> bool:
@@ -600,7 +539,7 @@ class Registry(StatePart):
         """
         index, position = place
         history = self.history(name)
-        may_go = self._may_go(name, Pressure.ROOM)
+        may_go = self.may_go(name, Pressure.ROOM)
         going = [version for version in versions if version in may_go]
         if len(going) == len(history.kept):
             self._changes.place = place
@@ -632,15 +571,9 @@ class Registry(StatePart):
         naming.require_signed(f"{name}@{tag}", wanted.pointer, record.version, after_ms)
         tags = tuple(sorted({**dict(history.tags), tag: record.version}.items()))
         left = history._replace(tags=tags).with_pointers({tag: wanted.pointer})
-        if self._features.reference_histories:
-            left = left._replace(kept=lineage.tag_moved(history, tag, record.version, by_push))
-        elif record.version < before:
-            left = left._replace(kept=pushes9.rolled_back(history, before, record.version))
-        self._pack_again(name, left)
-        if wanted.pointers:
-            self.retreats.allow(name, history, wanted.pointers)
+        kept = self._rules.tag_moved(history, wanted, record.version, by_push)
+        self.store(name, left._replace(kept=kept))
         self._note_move(f"{name}@{tag}", history.find(before))
-        self.overdue.put(name, self.overdue.of(name) - {record.version})
         self._changes.tagged(TAGGED, history.kept[-1].version, record, tag)
         return {"file": replace(record, tags=tags).to_wire(), "before": before, "changed": True}
 
@@ -651,7 +584,7 @@ class Registry(StatePart):
         record = history.record(name, tag)
         naming.require_expected(wanted, record.version)
         tags = tuple(pair for pair in history.tags if pair[0] != tag)
-        self._pack_again(name, history._replace(tags=tags).with_pointers({}))
+        self.store(name, history._replace(tags=tags).with_pointers({}))
         self._note_move(f"{name}@{tag}", history.find(record.version))
         self._changes.tagged(UNTAGGED, history.kept[-1].version, record, tag)
         return {"file": replace(record, tags=tags).to_wire()}
@@ -662,13 +595,9 @@ class Registry(StatePart):
         elif self._features.young_references:
             self.backed_up.created(reference, self.index)
 
-    def set_lineage(self, name: str, versions: Sequence[Version]) -> None:
-        """Store the versions of ``name`` as a function of :mod:`.lineage` has returned them."""
-        if versions:
-            self._pack_again(name, self.history(name)._replace(kept=versions))
-
-    def _pack_again(self, name: str, history: VersionHistory) -> None:
-        """Store the history of ``name``, which must be bound."""
+    def store(self, name: str, history: VersionHistory) -> None:
+        """Store the history of ``name``, which must be bound. This records no change for watches,
+        and updates no index."""
         self._digest.remove("file", name, self._files[name])
         packed = self._files[name] = self._pack(naming.to_pack(history))
         self._digest.add("file", name, packed)
@@ -687,27 +616,23 @@ class Registry(StatePart):
         versions. ``pointer`` is the signed statement of which version is now the newest. ``drops``
         says that retention is the cause."""
         before = history.kept
+        kept = self._rules.replaced(name, before, after)
         if after:
             numbers = {record.version: None for record in after}
             tags = tuple(pair for pair in history.tags if pair[1] in numbers)
-            kept = lineage.adopted(before, after)
             left = VersionHistory(highest, kept, tags, history.pointers, history.keep)
             if pointer or history.pointers:
                 if after[-1].version == before[-1].version:
                     pointer = pointer or history.pointer()
                 left = left.with_pointers({"": pointer})
-            self._pack_again(name, left)
+            self.store(name, left)
         else:
             self._digest.remove("file", name, self._files[name])
             del self._files[name]
             self._count -= 1
             self._names.remove(name)
-            self.retreats.forget(name)
         if before and after and before[-1].version != after[-1].version:
             self._note_move(name, before[-1])
-            self.retreats.forget(name)
-        if overdue := self.overdue.of(name):
-            self.overdue.put(name, overdue.intersection(one.version for one in after))
         self._recount(before, after)
         self._changes.note(name, before, after)
         self.versions += len(after) - len(before)
@@ -748,19 +673,23 @@ class Registry(StatePart):
         try:
             return self.by_name(text)
         except NotFound:
-            if (attempt := self.attempts.running(*split_reference(text))) is None:
+            if (staged := self._staged.running(*split_reference(text))) is None:
                 raise
-            return attempt.record()
+            return staged.record()
 
     def is_staged(self, text: str) -> bool:
         """Whether ``name@vN`` is staged, and not published."""
-        attempt = self.attempts.running(*split_reference(text)) if self.attempts else None
-        return attempt is not None and not self.history(attempt.name).has(attempt.version)
+        if not self._staged:
+            return False
+        name, wanted = split_reference(text)
+        if not isinstance(wanted, int) or self._staged.running(name, wanted) is None:
+            return False
+        return not self.history(name).has(wanted)
 
     def staged_with(self, content: bytes, sees: View | None = None) -> list[FileRecord]:
         """Return the staged versions with ``content`` whose names the caller may see."""
-        found = self.attempts.running_with(content)
-        return [one.record() for one in found if sees is None or sees(one.name)]
+        found = (one.record() for one in self._staged.running_with(content))
+        return [one for one in found if sees is None or sees(one.name)]
 
     def next_version(self, name: str) -> tuple[int, int]:
         """The number of the next version of ``name``, and the time of its newest signature."""
@@ -871,7 +800,7 @@ class Registry(StatePart):
     def _reserved(self, name: str) -> VersionHistory:
         """Return the history of ``name``, counting the version numbers that pushes have reserved as
         used."""
-        history, highest = self.history(name), self.attempts.highest(name)
+        history, highest = self.history(name), self._staged.highest(name)
         return history._replace(highest=highest) if highest > history.highest else history
 
     def history(self, name: str) -> VersionHistory:
@@ -886,7 +815,7 @@ class Registry(StatePart):
         name."""
         rows = "files", "file", itemgetter(1), self._rows_after
         files = Table(*rows, check_files, self.load, all_rows, self._many_after)
-        return files, *self._dropped.tables(), self.overdue.table(), self.retreats.table()
+        return files, *self._dropped.tables()
 
     def _rows_after(self, name: str | None) -> Iterator[tuple[str, Row]]:
         for found in self._names.after(name):

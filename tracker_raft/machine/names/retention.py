@@ -1,4 +1,7 @@
-"""Remembers the contents that retention has dropped, from cluster version 8 on. Pure.
+"""Lists the reasons why a version stays, and remembers the contents that retention has dropped,
+from cluster version 8 on. Pure.
+
+:mod:`tracker_raft.protocol.reasons` says what overrides each reason.
 
 A store frees a version only on the proof in :class:`DroppedContents`. That the trackers do not know
 a version proves nothing, because they may be new, or restored from an old backup.
@@ -12,16 +15,32 @@ from typing import Final
 
 from sortedcontainers import SortedDict
 
+from tracker_raft.machine.names.record import VersionHistory
 from tracker_raft.machine.snapshot import row_checks
 from tracker_raft.machine.snapshot.digest import Digest
 from tracker_raft.machine.snapshot.keyed import KeyedRows
 from tracker_raft.machine.snapshot.table import Row, Table
 from tracker_raft.protocol.fields import check_name
+from tracker_raft.protocol.reasons import Reason
 
-TRIMMED_MAX: Final = 1_000
-"""The most versions of a name that one change of the retention drops."""
 DROPPED_MAX: Final = 16_384
 """The number of dropped contents that are remembered. Stores evict older ones for room."""
+
+Uses = Iterable[tuple[int, Reason]]
+"""The numbers of the versions that rollouts and pushes use, each with how."""
+
+
+def version_reasons(history: VersionHistory, newest: int, uses: Uses) -> dict[int, set[Reason]]:
+    """Return the reasons of each version of a name that retains its ``newest`` ones."""
+    first = len(history.kept) - newest
+    found = {
+        one.version: {Reason.RETAINED} if at >= first else set()
+        for at, one in enumerate(history.kept)
+    }
+    for version, reason in (*((at, Reason.TAGGED) for _, at in history.tags), *uses):
+        if version in found:
+            found[version].add(reason)
+    return found
 
 
 class DroppedContents:

@@ -95,7 +95,7 @@ class Sweep(TimedPart):
     def _trims(self) -> bool:
         return bool(self._settings.get(_TRIMMING)) or self.always_trims
 
-    def run(self, now_ms: int, place: Place) -> None:
+    def end_entry(self, now_ms: int, place: Place) -> None:
         """Run a slice of the sweep if it is due. ``place`` is the log position of its first
         change."""
         if self.due_ms is None or now_ms < self.due_ms:

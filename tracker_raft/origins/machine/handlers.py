@@ -3,12 +3,18 @@
 Any peer that may see a name may read its origin on behalf of the other peers.
 """
 
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
 from tracker_raft.machine.handlers.dispatch import Call, handler
-from tracker_raft.machine.tables import Tables
 from tracker_raft.origins.machine.table import OriginTable, not_bound
 from tracker_raft.origins.protocol.hashed_files import hashed_name
 from tracker_raft.protocol import commands as ops
 from tracker_raft.protocol.operation import Reply
+
+if TYPE_CHECKING:
+    from tracker_raft.machine.tables import Tables
 
 
 @handler

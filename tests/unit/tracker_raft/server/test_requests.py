@@ -23,7 +23,7 @@ from tracker_raft.errors import (
     P2PError,
     UnknownOperation,
 )
-from tracker_raft.machine.operations import parse
+from tracker_raft.machine.tables import DECODER
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.commands import INTEGER_MAX, Level, check_int
 from tracker_raft.protocol.entries import ROWS_SINCE, unpack_operation
@@ -139,7 +139,7 @@ class Asked:
             return self.answers[0][0]
         ((packed, deadline_s, word),) = self.given
         *numbers, body = unpack_operation(packed)
-        return numbers, parse(body, ROWS_SINCE), deadline_s, word
+        return numbers, DECODER.parse(body, ROWS_SINCE), deadline_s, word
 
 
 OLD, NEW = Asked(ROWS_SINCE - 1), Asked(ROWS_SINCE)
@@ -229,7 +229,7 @@ def test_a_tracker_that_is_behind_logs_a_write_as_the_others_do(applied, operati
     for asked in behind, current:
         asked.request(message)
         ((packed, _, _),) = asked.given
-        logged.append(parse(unpack_operation(packed)[3], NEWEST))
+        logged.append(DECODER.parse(unpack_operation(packed)[3], NEWEST))
     assert logged == [operation] * 2
 
 

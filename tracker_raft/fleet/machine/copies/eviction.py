@@ -13,8 +13,9 @@ from typing import Final, NamedTuple
 
 from tracker_raft.fleet.machine.attempts import Attempt
 from tracker_raft.fleet.machine.copies.state import CopyState
-from tracker_raft.fleet.machine.reasons import Copy, copy_reasons, version_reasons
+from tracker_raft.fleet.machine.reasons import Copy, copy_reasons
 from tracker_raft.machine.names.about import descent_in
+from tracker_raft.machine.names.retention import version_reasons
 from tracker_raft.origins.protocol.hashed_files import MIRROR_NAMESPACE
 from tracker_raft.protocol.reasons import Pressure, Rank, Reason, Worth, standing, worth_of
 from tracker_raft.protocol.records import FileRecord
@@ -48,7 +49,7 @@ ANY_PURPOSE: Final = Purpose(is_asked=False)
 
 class Eviction:
     def __init__(self, state: CopyState) -> None:
-        self._state, self._registry = state, state.registry
+        self._state, self._registry, self._pushed = state, state.registry, state.pushed
 
     def need(self, peer: str, content: bytes, purpose: Purpose) -> Need | None:
         """Return why ``peer`` must keep its copy, or None if it may evict it."""
@@ -66,7 +67,7 @@ class Eviction:
         and must not take the room of one while that push runs."""
         registry, arriving = self._registry, purpose.content
         names = registry.names_of(arriving, NAMES_MAX) if arriving else ()
-        pushes = (one for name in names for one in registry.attempts.of_name(name))
+        pushes = (one for name in names for one in self._pushed.attempts.of_name(name))
         found = (self.reasons(peer, arriving, one.content) for one in pushes if one.is_running)
         is_returning = any(
             Reason.SURPLUS in reasons and not standing(reasons, Pressure.NEXT_VERSION)
@@ -85,7 +86,7 @@ class Eviction:
             return purpose
         lacked = {one.content for one in state.demands.lacked_by(peer)}
         for name in registry.names_of(content, NAMES_MAX):
-            pushes = (one.content for one in registry.attempts.of_name(name) if one.is_running)
+            pushes = (one.content for one in self._pushed.attempts.of_name(name) if one.is_running)
             kept = registry.versions_of(name) if state.servers.is_placed_on(name, peer) else ()
             released = (o.content for o in kept if state.servers.is_released(name, o.content))
             for arriving in (*filter(lacked.__contains__, pushes), *released):
@@ -101,7 +102,7 @@ class Eviction:
         return Pressure.NEXT_VERSION if is_next else Pressure.ROOM
 
     def _push(self, name: str, content: bytes) -> Attempt | None:
-        push = self._registry.attempts.get(name, content)
+        push = self._pushed.attempts.get(name, content)
         return push if push is not None and push.is_running else None
 
     def evicted(self, peer: str, content: bytes, purpose: Purpose) -> None:
@@ -114,7 +115,7 @@ class Eviction:
                 for one in registry.records_of(name):
                     is_meant = one.content == content and one.version in expendable
                     if is_meant and not self._has_other_source(one, peer):
-                        registry.overdue.give_up(name, one.version)
+                        self._pushed.overdue.give_up(name, one.version)
 
     def worth(self, peer: str, content: bytes, arriving: bytes) -> Worth:
         """Return what the eviction of a copy would cost. Only the record of a drop makes it a
@@ -178,7 +179,7 @@ class Eviction:
         now = version_reasons(history, newest, registry.uses(name) if host.is_last else ())
         then, expendable = version_reasons(history, later, ()), self._expendable(name, push)
         for one in (o.record(name, ()) for o in history.kept if o.content == content):
-            is_settled = registry.attempts.running(name, one.version) is None
+            is_settled = self._pushed.attempts.running(name, one.version) is None
             copy = host._replace(
                 has_halted=is_settled and self._state.servers.has_halted(name, one.version),
                 is_outdated=is_settled and not then[one.version],
@@ -192,7 +193,7 @@ class Eviction:
         may still fail, so its own ``keep`` can only spare versions."""
         registry, history = self._registry, self._registry.history(name)
         if push is None or push.version <= history.kept[-1].version:
-            return registry.overdue_versions(name)
+            return self._pushed.overdue_versions(registry, name)
         after = history if push.keep is None else history._replace(keep=push.keep)
         stored = registry.versions_kept(history)
         now = version_reasons(history, stored, ())

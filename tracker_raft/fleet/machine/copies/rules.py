@@ -167,7 +167,7 @@ class CurrentRules:
 
     def _base_changed(self, content: bytes) -> None:
         """Let the agents of a push choose again between its base and its own content."""
-        pushes = self._state.registry.attempts.running_with(content)
+        pushes = self._state.pushed.attempts.running_with(content)
         bases = content, *(one.base for one in pushes)
         for demand in (one for base in bases for one in self._state.built_on(base)):
             self._dirty[demand.content] = None

@@ -17,6 +17,7 @@ from tracker_raft.fleet.machine.copies.passes import Passes
 from tracker_raft.fleet.machine.copies.pressure import Pressure
 from tracker_raft.fleet.machine.copies.servers import Servers
 from tracker_raft.fleet.machine.copies.spares import Spares
+from tracker_raft.fleet.machine.pushed_versions import PushedVersions
 from tracker_raft.fleet.protocol.agents import FetchState
 from tracker_raft.machine.access.namespaces import NamespaceTable
 from tracker_raft.machine.names.registry import Registry
@@ -39,6 +40,7 @@ class CopyState:
         digest: Digest,
         features: Features,
         registry: Registry,
+        pushed: PushedVersions,
         swarm: SwarmTable,
         namespaces: NamespaceTable,
         agents: AgentTable,
@@ -48,6 +50,7 @@ class CopyState:
     ) -> None:
         self.features = features
         self.registry = registry
+        self.pushed = pushed
         self.swarm = swarm
         self.agents = agents
         self.matching = matching
@@ -93,14 +96,14 @@ class CopyState:
 
     def built_on(self, base: bytes) -> list[Demand]:
         """Return the demands of the running pushes that have this content as their base."""
-        pushes = self.registry.attempts.building_on(base)
+        pushes = self.pushed.attempts.building_on(base)
         return [*filter(None, (self.demands.all.get((one.versioned, KEPT)) for one in pushes))]
 
     def base_first(self, demand: Demand, agent: AgentRow) -> FileRecord | None:
         """Return the base that an agent must fetch before a pushed version. Its publisher has only
         the new files, so one of the chosen agents needs the others."""
         registry, counts = self.registry, self.demands.counts
-        push = registry.attempts.get(demand.name.partition("@")[0], demand.content)
+        push = self.pushed.attempts.get(demand.name.partition("@")[0], demand.content)
         if push is None or not (demand.is_kept and push.is_running and push.base):
             return None
         said = self.failures.report_of(agent, push.base)

@@ -33,6 +33,7 @@ from tracker_raft.fleet.machine.copies.state import CopyState
 from tracker_raft.fleet.machine.legacy.copies4 import LegacyRules
 from tracker_raft.fleet.machine.legacy.eviction8 import Eviction8
 from tracker_raft.fleet.machine.legacy.eviction9 import Eviction9
+from tracker_raft.fleet.machine.pushed_versions import PushedVersions
 from tracker_raft.fleet.protocol import copies as ops
 from tracker_raft.machine.access.namespaces import NamespaceTable, View
 from tracker_raft.machine.names.registry import Registry
@@ -62,6 +63,7 @@ class CopyTable:
         digest: Digest,
         features: Features,
         registry: Registry,
+        pushed: PushedVersions,
         swarm: SwarmTable,
         namespaces: NamespaceTable,
         agents: AgentTable,
@@ -71,7 +73,7 @@ class CopyTable:
         wake: Callable[[str], None],
     ) -> None:
         self._state = state = CopyState(
-            digest, features, registry, swarm, namespaces, agents, matching, placed_on, wake
+            digest, features, registry, pushed, swarm, namespaces, agents, matching, placed_on, wake
         )
         self.holders = state.holders
         self.demands = state.demands
@@ -84,6 +86,7 @@ class CopyTable:
         self._evictions = Eviction(state), Eviction9(state)
         self.eviction8 = Eviction8(state, placed)
         self._registry = registry
+        self._attempts = pushed.attempts
         self._agents = agents
         self._touched: dict[str, None] = {}
         """The names that this entry has changed, and that their demands have yet to follow."""
@@ -236,7 +239,7 @@ class CopyTable:
         self.checks.report(said)
         for versioned in self.checks.open_ones():
             content = self.demands.resolve(versioned, staged=True)[0]
-            if not self._registry.attempts.running_with(content):  # else the push's end settles it
+            if not self._attempts.running_with(content):  # else the push's end settles it
                 self.checks.settle(versioned)
         after = holder._replace(has_reported=True, room_bytes=said.room_bytes, ready=said.ready)
         revision = self.holders.revise(after, now_ms)

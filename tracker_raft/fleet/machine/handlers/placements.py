@@ -1,11 +1,17 @@
 """Handles the operations on placements, agents, copies and rollouts. Pure."""
 
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
 from tracker_raft.fleet.protocol.turns import turns_too_early
 from tracker_raft.machine.handlers.dispatch import Call, handler
 from tracker_raft.machine.handlers.names import require_seen
-from tracker_raft.machine.tables import Tables
 from tracker_raft.protocol import commands as ops
 from tracker_raft.protocol.operation import Reply
+
+if TYPE_CHECKING:
+    from tracker_raft.machine.tables import Tables
 
 
 def _require_turns(tables: Tables) -> None:

@@ -1,11 +1,17 @@
 """Handles the operations of a push, which stage a version and commit it. Pure."""
 
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
 from tracker_raft.fleet.machine import lineage
 from tracker_raft.fleet.protocol.jobs import LINE_MAX
 from tracker_raft.machine.handlers.dispatch import Call, handler
-from tracker_raft.machine.tables import Tables
 from tracker_raft.protocol import commands as ops
 from tracker_raft.protocol.operation import Reply
+
+if TYPE_CHECKING:
+    from tracker_raft.machine.tables import Tables
 
 
 @handler
@@ -17,7 +23,7 @@ def check_push(op: ops.CheckPush, tables: Tables, call: Call) -> Reply:
     found = {"version": version, "began": tables.pushes.next_order(op.name, call.now_ms)}
     if op.base and tables.features.bases:
         found |= {"bases": True, "cluster_version": tables.features.version}
-    gave_way = tables.registry.retreats.of(op.name).versions
+    gave_way = tables.pushed.retreats.of(op.name).versions
     return {**found, "gave_way": [*gave_way]} if gave_way else found
 
 
@@ -47,7 +53,7 @@ def end_stage(op: ops.EndStage, tables: Tables, call: Call) -> Reply:
 @handler
 def begin_job(op: ops.BeginJob, tables: Tables, call: Call) -> Reply:
     found, registry = tables.pushes.jobs.begin(op, call.time_ms), tables.registry
-    seen = registry.retreats.of(op.name).as_seen(found["seen"], registry.history(op.name))
+    seen = tables.pushed.retreats.of(op.name).as_seen(found["seen"], registry.history(op.name))
     return found | {"seen": [[*pair] for pair in seen]}
 
 

@@ -9,4 +9,5 @@
 * :mod:`.eviction8` and :mod:`.eviction9` decide whether an agent may evict a copy.
 * :mod:`.pushes9` orders pushes and cuts the lineage, for all references of a name alike.
 * :mod:`.successors9` lets any new server make up for a lost one.
+* :mod:`.decoding` hides the later fields of an operation. Each new field gets a line there.
 """

@@ -60,7 +60,9 @@ class Eviction8:
         named = {f"{names[0]}@{tag}" for tag, at in history.tags if at == version}
         named |= {f"{names[0]}@v{version}", *names[: history.kept[-1].version == version]}
         fixes = (
-            o for o in registry.attempts.of_name(names[0]) if o.is_running and o.version > version
+            o
+            for o in self._state.pushed.attempts.of_name(names[0])
+            if o.is_running and o.version > version
         )
         return not equal and named & placed <= {*halted} and any(fixes)
 
@@ -77,7 +79,7 @@ class Eviction8:
             return False
         if not ways[own.version]:
             return True
-        is_pushed = any(one.is_running for one in registry.attempts.of_name(names[0]))
+        is_pushed = any(one.is_running for one in self._state.pushed.attempts.of_name(names[0]))
         is_counted = any(peer in one.chosen for one in demands)
         return is_pushed and state.pressure.spare_bytes(peer) < (0 if is_counted else own.size)
 
@@ -109,7 +111,10 @@ class Eviction8:
         for count, name in enumerate(registry.names_of(content, NAMES_MAX + 1)):
             history = registry.history(name)
             records, tags = history.kept, dict(history.tags)
-            meant: list[int | None] = [*tags.values(), *dict(registry.used_by_rollouts(name))]
+            meant: list[int | None] = [
+                *tags.values(),
+                *dict(self._state.pushed.used_by_rollouts(name)),
+            ]
             for reference in self._placed(name):
                 which = split_reference(reference)[1]
                 meant.append(tags.get(which) if isinstance(which, str) else which)

@@ -17,7 +17,7 @@ class Eviction9(Eviction):
         registry, servers, arriving = self._registry, self._state.servers, purpose.content
         names = registry.names_of(arriving, NAMES_MAX) if arriving else []
         released = [one for one in names if servers.is_released(one, arriving)]
-        pushed = [one.name for one in registry.attempts.running_with(arriving)]
+        pushed = [one.name for one in self._pushed.attempts.running_with(arriving)]
         is_copy = arriving and (not names or self._state.demands.of_content(arriving))
         may_fail = (purpose.is_asked and self._is_pushed_to(peer)) or (is_copy and not released)
         (asked, others), needs = self._asked(peer, content), []
@@ -37,14 +37,14 @@ class Eviction9(Eviction):
 
     def _is_pushed_to(self, peer: str) -> bool:
         """Whether the agent is chosen for a running push, which may have taken the room."""
-        attempts, demands = self._registry.attempts, self._state.demands
+        attempts, demands = self._pushed.attempts, self._state.demands
         pushes = (attempts.get(*lease[1:]) for lease in attempts.leases)
         asking = (d for o in pushes if o and o.is_running for d in demands.of_content(o.content))
         return any(peer in one.chosen for one in asking)
 
     def evicted(self, peer: str, content: bytes, purpose: Purpose) -> None:
         for name in self._registry.names_of(content, NAMES_MAX) if purpose.is_last_resort else ():
-            self._registry.overdue.review(name, content)
+            self._pushed.overdue.review(name, content)
 
     def _expendable(self, name: str, push: Attempt | None) -> set[int]:
-        return self._registry.overdue_versions(name)
+        return self._pushed.overdue_versions(self._registry, name)

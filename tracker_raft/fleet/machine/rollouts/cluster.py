@@ -13,7 +13,7 @@ from tracker_raft.fleet.machine.agents.table import AgentTable
 from tracker_raft.fleet.machine.copies.table import CopyTable
 from tracker_raft.fleet.machine.legacy import uses8
 from tracker_raft.fleet.machine.legacy.rollouts5.turns import TurnTable
-from tracker_raft.fleet.machine.reasons import Uses
+from tracker_raft.fleet.machine.pushed_versions import PushedVersions
 from tracker_raft.fleet.machine.rollouts.limits import Limit, LimitTable
 from tracker_raft.fleet.machine.rollouts.members import Members
 from tracker_raft.fleet.machine.rollouts.releases import History
@@ -24,6 +24,7 @@ from tracker_raft.fleet.protocol.rollouts import ReportRunning
 from tracker_raft.fleet.protocol.turns import ReadSwitches, ReportTurn
 from tracker_raft.machine.access.namespaces import NamespaceTable, View
 from tracker_raft.machine.names.registry import Registry
+from tracker_raft.machine.names.retention import Uses
 from tracker_raft.machine.snapshot.digest import Digest
 from tracker_raft.machine.snapshot.table import Table
 from tracker_raft.versions import Features
@@ -39,6 +40,7 @@ class Rollouts:
         digest: Digest,
         features: Features,
         registry: Registry,
+        pushed: PushedVersions,
         namespaces: NamespaceTable,
         agents: AgentTable,
         copies: CopyTable,
@@ -64,14 +66,23 @@ class Rollouts:
         )
         signals = Signals(wake, wake_placed, self._servers_changed)
         self.current = RolloutTable(
-            digest, features, registry, namespaces, agents, copies.holders, limits, members, signals
+            digest,
+            features,
+            registry,
+            pushed,
+            namespaces,
+            agents,
+            copies.holders,
+            limits,
+            members,
+            signals,
         )
         """The rollouts under the current rules. The table is empty before cluster version 6."""
         self.current_replies = RolloutReplies(
             self.current, registry, agents, copies.failures, members, self.soaks
         )
         copies.servers, copies.eviction8.rollouts_of = self.current, self.current.of_name
-        registry.used_by_rollouts = self.uses
+        pushed.used_by_rollouts = self.uses
 
     @property
     def table(self) -> TurnTable | RolloutTable:

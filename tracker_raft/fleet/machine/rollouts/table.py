@@ -24,7 +24,7 @@ from tracker_raft.fleet.machine.copies.conditions import AWAY_MS
 from tracker_raft.fleet.machine.copies.servers import Servers
 from tracker_raft.fleet.machine.legacy import completion6, successors9
 from tracker_raft.fleet.machine.lineage import undo_bases
-from tracker_raft.fleet.machine.reasons import Uses
+from tracker_raft.fleet.machine.pushed_versions import PushedVersions
 from tracker_raft.fleet.machine.rollouts import service, transitions
 from tracker_raft.fleet.machine.rollouts.catch_up import CatchUp, Effects
 from tracker_raft.fleet.machine.rollouts.events import (
@@ -55,6 +55,7 @@ from tracker_raft.fleet.protocol.turns import ReportTurn, TurnStep
 from tracker_raft.machine.access.namespaces import NamespaceTable
 from tracker_raft.machine.names.about import meta_in
 from tracker_raft.machine.names.registry import Registry
+from tracker_raft.machine.names.retention import Uses
 from tracker_raft.machine.snapshot.digest import Digest
 from tracker_raft.machine.snapshot.table import Table
 from tracker_raft.protocol.access import Actor
@@ -93,6 +94,7 @@ class RolloutTable(Servers):
         digest: Digest,
         features: Features,
         registry: Registry,
+        pushed: PushedVersions,
         namespaces: NamespaceTable,
         agents: AgentTable,
         holders: HolderTable,
@@ -107,6 +109,7 @@ class RolloutTable(Servers):
         self.events = deque[RolloutEvent](maxlen=EVENTS_MAX)
         self.now_ms = 0
         self._registry = registry
+        self._overdue = pushed.overdue
         self._namespaces = namespaces
         self._agents = agents
         self._holders = holders
@@ -522,7 +525,7 @@ class RolloutTable(Servers):
         self.stored.put_good(rollout, None)
         self.stored.put_history(rollout, ())
         self._aim(rollout, None)
-        self._registry.overdue.put(rollout.bare, ())  # to unplace is not to give up the way back
+        self._overdue.put(rollout.bare, ())  # to unplace is not to give up the way back
         del self.all[name]
         self._gates.pop(name, None)
         for names in (self._open, self._dirty, references := self._by_name[name.partition("@")[0]]):
@@ -547,7 +550,7 @@ class RolloutTable(Servers):
         if self._completes(rollout) and target is not None:
             self.events.append(RolloutEvent(self.now_ms, Happened.COMPLETED, name, target.version))
         if rollout.history != history:
-            self._registry.overdue.review(rollout.bare)
+            self._overdue.review(rollout.bare)
         if rollout.leaving:
             self._catch_up.review_leaving(rollout)
         if self._gates.get(name) != (gates := _gates(rollout)):
@@ -648,7 +651,7 @@ class RolloutTable(Servers):
         if (is_told or rollout.backlog.laps or is_outdated) and is_hinted and not has_lapsed:
             self._signals.wake((peer,))
         if before.runs and before.runs not in rollout.versions:
-            self._registry.overdue.review(rollout.bare)
+            self._overdue.review(rollout.bare)
         if bool(row.runs) != bool(before.runs):
             self._signals.servers_changed(rollout.name)
         if (event := event_of(rollout, before, row, self.now_ms)) is not None:

@@ -523,7 +523,7 @@ def test_a_drained_host_is_needed_until_it_has_handed_over(serving):
 def test_the_last_copy_of_a_spared_version_is_needed(serving):
     serving.add("m", "two")
     uses = [(1, Reason.RUNNING)]
-    serving.machine._registry.used_by_rollouts = lambda name: uses
+    serving.machine._tables.pushed.used_by_rollouts = lambda name: uses
     assert serving.may_evict("a")
     assert serving.needed("b") == [{"name": "m@v1", "planned": False}]
     uses.clear()

@@ -241,10 +241,17 @@ def test_the_texts_of_refusals_are_kept_but_are_no_part_of_the_state_hash() -> N
     assert one.raw(one.session, 1, 1, {"op": "remove", "name": "a"}) == first
 
 
+def test_every_part_that_ends_entries_is_called_once():
+    """Broken: a new part has an ``end_entry`` that never runs."""
+    tables = TrackerMachine()._tables
+    ending = [one for one in tables.parts if type(one).end_entry is not StatePart.end_entry]
+    assert sorted(map(id, ending)) == sorted(map(id, tables.ending))
+
+
 def test_every_part_of_the_state_is_in_the_snapshot_once():
     """Broken: a new table is lost at a restart, or takes the blocks of another."""
     tables = TrackerMachine()._tables
-    made = [part for part in vars(tables).values() if isinstance(part, StatePart)]
-    assert sorted(map(id, made)) == sorted(map(id, tables.parts))
+    made = {id(part) for part in vars(tables).values() if isinstance(part, StatePart)}
+    assert sorted(made) == sorted(map(id, tables.parts))
     rows = [table for part in tables.parts for table in part.tables()]
     assert len({table.kind for table in rows}) == len({table.item for table in rows}) == len(rows)
