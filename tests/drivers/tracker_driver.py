@@ -18,6 +18,7 @@ from waiting import LIMIT_S
 from tracker_raft.config import MIB, Address, Member, NodeConfig
 from tracker_raft.identity.credentials import Credentials
 from tracker_raft.identity.protection import Protection
+from tracker_raft.node.tracker import TrackerServices
 from tracker_raft.protocol import wire
 from tracker_raft.raft.log.directory import Directory, ThreadWriter
 from tracker_raft.raft.log.segments import Identity
@@ -152,6 +153,7 @@ async def serving(
         replica=replica,
         trackers=lambda: [str(client)],
         admin=control.request,
+        services=TrackerServices(),
         boundary=boundary,
         protection=protection,
         is_revoked=is_revoked,

@@ -13,6 +13,7 @@ from releases import PREVIOUS, RELEASES, ROOT, Release
 from version_logs import SHORT, JobLog, ServerLog, UndoLog, copies, rising
 
 from tracker_raft.errors import BadRequest, Unsupported
+from tracker_raft.fleet.server.requests import AgentRequests
 from tracker_raft.machine import TrackerMachine
 from tracker_raft.protocol.commands import parse, too_early
 from tracker_raft.protocol.entries import operation_name, pack_entry, pack_operation, unpack_entry
@@ -37,7 +38,7 @@ def is_proposed(body, version):
     if isinstance(body, dict):
         with suppress(BadRequest):
             try:
-                _check_fields_allowed(parse(body), version)
+                _check_fields_allowed(parse(body), version, AgentRequests)
             except Unsupported:
                 return False
     return not too_early(operation_name(body), version)

@@ -29,7 +29,7 @@ from tracker_raft.raft.membership.identity import NodeHello
 from tracker_raft.raft.membership.stored_history import StoredHistory
 from tracker_raft.raft.replica import STOPS, Replica
 from tracker_raft.raft.startup.load import LoadedState, recover
-from tracker_raft.server.renewals import Renewals
+from tracker_raft.server.leases import Renewals
 from tracker_raft.server.watches import Watches
 from tracker_raft.support.boundary import Boundary
 

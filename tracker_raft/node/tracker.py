@@ -23,10 +23,13 @@ from tracker_raft.admin.monitoring.source import DiskFacts, TrackerParts
 from tracker_raft.config import NodeConfig
 from tracker_raft.errors import LocalError, Removed
 from tracker_raft.fleet.monitoring.monitor import FleetMonitor
+from tracker_raft.fleet.server.requests import AgentRequests
 from tracker_raft.identity.credentials import DIRECTORY, Credentials
 from tracker_raft.identity.principal import AccessRole
 from tracker_raft.identity.protection import Protection
 from tracker_raft.node.standing import Standing
+from tracker_raft.origins.mirror_counts import MirrorUse
+from tracker_raft.origins.server import MirrorRequests
 from tracker_raft.raft.log.directory import Directory, DiskWriter, ThreadWriter
 from tracker_raft.raft.log.inline_sync import DiskTrust
 from tracker_raft.raft.log.segments import Identity
@@ -39,6 +42,7 @@ from tracker_raft.raft.transport.link_tls import LinkTls
 from tracker_raft.raft.transport.links import TcpLinks
 from tracker_raft.server.admin import Admin
 from tracker_raft.server.own_identity import OwnIdentity
+from tracker_raft.server.requests import Requests
 from tracker_raft.server.server import Server
 from tracker_raft.support.boundary import Boundary
 from tracker_raft.support.system import descriptors, real_time
@@ -107,6 +111,19 @@ def credentials_of(config: NodeConfig) -> Credentials | None:
             f"{config.node}; nothing was started"
         )
     return credentials
+
+
+class TrackerServices:
+    """The :class:`~tracker_raft.server.services.Services` of the fleet and the origins."""
+
+    def __init__(self) -> None:
+        self.mirror_use = MirrorUse(asyncio.get_running_loop().time)
+
+    def agents(self, requests: Requests) -> AgentRequests:
+        return AgentRequests(requests)
+
+    def mirrors(self, requests: Requests) -> MirrorRequests:
+        return MirrorRequests(self.mirror_use, requests)
 
 
 class Tracker:
@@ -190,7 +207,8 @@ class Tracker:
             links.owner = replica
             standing = self._standing = Standing(config, replica, links, self, loop.time)
             parts.callback(standing.close)
-            own, control, server = self._make_server(replica, links, protection, standing)
+            services = TrackerServices()
+            own, control, server = self._make_server(replica, links, protection, standing, services)
             parts.callback(control.close)
             parts.push_async_callback(server.close)
             parts.callback(replica.close)  # first, so that the server sends its refusals
@@ -198,7 +216,7 @@ class Tracker:
             source = TrackerParts(
                 config, replica, links, server, own, lambda: self._disk, writer.syncs
             )
-            fleet = partial(FleetMonitor, source, mirrors=server.requests.mirror_use)
+            fleet = partial(FleetMonitor, source, mirrors=services.mirror_use)
             monitoring = self._monitoring = parts.enter_context(closing(Monitor(source, fleet)))
             recovered.journal.sync()  # durable before others learn the identity of this directory
             control.http = await monitoring.listen()
@@ -259,7 +277,12 @@ class Tracker:
         return ""
 
     def _make_server(
-        self, replica: Replica, links: TcpLinks, protection: Protection, standing: Standing
+        self,
+        replica: Replica,
+        links: TcpLinks,
+        protection: Protection,
+        standing: Standing,
+        services: TrackerServices,
     ) -> tuple[OwnIdentity, Admin, Server]:
         """Create the tracker's own identity, its handler of control operations, and the server for
         clients."""
@@ -272,6 +295,7 @@ class Tracker:
             replica=replica,
             trackers=lambda: links.trackers or standing.trackers,
             admin=control.request,
+            services=services,
             boundary=self.boundary,
             protection=protection,
             is_revoked=self._is_revoked,

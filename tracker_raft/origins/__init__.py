@@ -5,6 +5,7 @@ a gateway that fetches from the Hugging Face Hub or a registry (:mod:`peer.gatew
 
 * :mod:`.protocol` declares the operations, :mod:`.machine` has their replicated table, and
   :mod:`.client` their methods of ``TrackerClient``.
-* :mod:`.mirror_counts` adds up what the agents' mirrors report for the live page.
+* :mod:`.server` takes the reports of the agents' mirrors, and :mod:`.mirror_counts` adds them up
+  for the live page.
 * :mod:`.shared_layers` keeps the private layers that agents exchange from other readers.
 """

@@ -97,6 +97,8 @@ COSTS: Final = {
 """What each operation costs in the log. The empty name stands for a tracker's own."""
 STEERING: Final = frozenset(op for op, cls in DECLARED.items() if cls.steers)
 """The writes that a busy tracker admits beyond its limit."""
+HEARTBEATS: Final = frozenset(op for op, cls in DECLARED.items() if cls.is_heartbeat)
+"""The operations that an overloaded tracker runs even after their deadline."""
 
 
 def parse(message: Mapping[str, Any]) -> Operation:

@@ -81,6 +81,9 @@ class Operation:
     steers: ClassVar[bool] = False
     """Whether a busy tracker admits this write beyond its limit, so that a flood of reports keeps
     nobody from pushing, or from stopping a release."""
+    is_heartbeat: ClassVar[bool] = False
+    """Whether the operation shows who is alive. An overloaded tracker then still reads it, and runs
+    it after its deadline."""
 
     def check_request(self) -> None:
         """Run the checks that apply to new requests only. Those of ``__post_init__`` also run on

@@ -134,6 +134,8 @@ class Renew(Operation):
     Trackers log renewals together: :data:`~tracker_raft.protocol.commands.RENEW_MANY`.
     """
 
+    is_heartbeat = True
+
     peer: str
 
     def __post_init__(self) -> None:

@@ -35,6 +35,8 @@ class ReadStats(Operation):
 class Ping(Operation):
     """Check that the tracker responds. Reply: ``{}``, at once, even under load."""
 
+    is_heartbeat = True
+
 
 @control("transfer_leadership", role=OPERATOR, phrase=None)
 class TransferLeadership(Operation):

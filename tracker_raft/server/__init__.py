@@ -17,12 +17,13 @@ Terms
 Modules, in reading order
 -------------------------
 1. :mod:`.server` owns the port, :mod:`.connection` decodes the frames of one client, and
-   :mod:`.requests` runs them.
+   :mod:`.requests` runs them. :mod:`.services` is how the fleet and the origins run their own.
 2. :mod:`.time_slices` shares the time of the loop, and :mod:`.buffers` limits the bytes that are
    held for clients.
 3. :mod:`.owners` checks that a client may use a request session, and :mod:`.own_signatures` that it
-   signs with its own key. :mod:`.leases` answers heartbeats, and logs :mod:`.renewals` in batches.
-   :mod:`.outage` extends leases after an outage.
+   signs with its own key. :mod:`.leases` answers renewals, and logs them in batches.
+   :mod:`.outage` extends leases after an outage. :mod:`.loopback_peers` leaves the addresses that a
+   caller cannot reach out of a reply.
 4. :mod:`.long_polls` ends waiting requests a few at a time, and :mod:`.watches` holds the watches.
    :mod:`.peer_polls` holds the long polls of peers, such as those for calls to a peer behind a
    router (:mod:`.invitations`).

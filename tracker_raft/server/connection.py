@@ -59,11 +59,7 @@ LOGGED = frozenset(code for code, cls in BY_CODE.items() if cls.is_traced or cls
 """Codes of errors that are logged."""
 LINES_PER_ERROR = 8
 """The most log lines about one client in 10 s, for each error code."""
-WRITE_NAMES = {cls.op for cls in commands.WRITES} - {
-    "report_agent",
-    "register_agent",
-    *commands.STEERING,
-}
+WRITE_NAMES = {cls.op for cls in commands.WRITES} - commands.HEARTBEATS - commands.STEERING
 """The writes that an overloaded tracker refuses unread. An agent's report still renews a lease."""
 WIRE_DEBUG = bool(os.environ.get("P2P_WIRE_DEBUG"))
 

@@ -14,7 +14,7 @@ from collections.abc import Callable, Hashable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
-from typing import Any, NamedTuple
+from typing import Any
 
 from tracker_raft.config import Address, MachineLimits, WireLimits
 from tracker_raft.errors import (
@@ -29,15 +29,9 @@ from tracker_raft.errors import (
     Unavailable,
     Unsupported,
 )
-from tracker_raft.fleet.protocol.agents import check_labels_allowed
-from tracker_raft.fleet.protocol.turns import require_turns, soaks_too_early
-from tracker_raft.fleet.server.assignments import AssignmentBoard
-from tracker_raft.fleet.server.reach import Reach
-from tracker_raft.fleet.server.read_extras import EXTENDED, with_extras
 from tracker_raft.identity import rights
 from tracker_raft.identity.tickets import TicketSigner
-from tracker_raft.origins.mirror_counts import MirrorUse
-from tracker_raft.protocol import commands, wire
+from tracker_raft.protocol import commands
 from tracker_raft.protocol.access import Actor
 from tracker_raft.protocol.commands import INTEGER_MAX, Level, Operation, check_int
 from tracker_raft.protocol.entries import ROWS_SINCE, pack_operation, pack_publish
@@ -64,24 +58,24 @@ from tracker_raft.raft.replica import Replica
 from tracker_raft.server.connection import OPENING_MAX, ClientConnection
 from tracker_raft.server.invitations import InvitationBoard
 from tracker_raft.server.leases import Leases
+from tracker_raft.server.loopback_peers import reachable
 from tracker_raft.server.own_signatures import check_signer
 from tracker_raft.server.owners import User, admit, check_secret
 from tracker_raft.server.peer_polls import PollCallback
+from tracker_raft.server.services import AgentService, ClientRequest, Handler, Services
 from tracker_raft.server.time_slices import RoundBudget
 from tracker_raft.server.watches import Watches
 from tracker_raft.server.write_queues import JOB_HOLD_S, WriteQueues
 from tracker_raft.support.boundary import Boundary
+from tracker_raft.support.net import own_addresses
 from tracker_raft.support.net.budgets import Budget, RequestRates, SessionShares, SwarmShares
 from tracker_raft.support.system import real_time as time
 from tracker_raft.versions import (
-    BASES_SINCE,
     META_SINCE,
     NEWEST,
-    PLACED_AHEAD_SINCE,
     RELEASES_SINCE,
     SIGNED_SINCE,
     SOFTWARE_SINCE,
-    Features,
 )
 
 _BEYOND_ROW = (*META_FIELDS, *UNDO_FIELDS)
@@ -91,9 +85,6 @@ _CHECKED_HERE = frozenset(
     {"renew", "join", "join_many", "queue_write", "queue_job", "set_identity", "obtain_identity"}
 )
 """The operations that a tracker may refuse by its own state, which may lag behind the log."""
-
-_RUN_LATE = frozenset({"ping", "renew", "report_agent", "register_agent"})
-"""The operations that are worth running after their deadline, because they show who is alive."""
 
 DEADLINE_DEFAULT_S = 10.0
 DEADLINE_DEFAULT_MS = round(DEADLINE_DEFAULT_S * 1000)
@@ -111,47 +102,28 @@ AdminCallback = Callable[[Operation, float, ReplyCallback, ClientConnection], No
 """Runs an administrative operation by a deadline."""
 
 
-class ClientRequest(NamedTuple):
-    """One request and the callback for its reply."""
-
-    message: wire.Message
-    read_s: float
-    """The loop time at which the request was received. Its deadline counts from then."""
-    answer: ReplyCallback
-    connection: ClientConnection
-
-
-def _check_fields_allowed(operation: Operation, version: int) -> None:
+def _check_fields_allowed(operation: Operation, version: int, agents: AgentService) -> None:
     """Raise :class:`Unsupported` if trackers of a cluster at ``version`` may misread a field of
     ``operation``."""
-    check_labels_allowed(operation, version)
+    agents.check_labels(operation, version)
     check_tags_allowed(operation, version)
     if version < META_SINCE and any(getattr(operation, key, None) for key in META_FIELDS):
         raise meta_unsupported()
-    if version < BASES_SINCE and any(getattr(operation, key, None) for key in ("base", "expects")):
-        raise commands.bases_unsupported()
     if version < RELEASES_SINCE and any(getattr(operation, key, None) for key in UNDO_FIELDS):
         raise Unsupported(
             f"the cluster is at version {version}, the conditions of an undo need "
             f"{RELEASES_SINCE}; it rises when all trackers run release "
             f"{SOFTWARE_SINCE[RELEASES_SINCE]} or later. Nothing was done"
         )
-    if isinstance(operation, commands.AddPlacement) and operation.is_paced:
-        require_turns(version)
-    if version < Features.soaks.since and getattr(operation, "soak_ms", None) is not None:
-        raise soaks_too_early()
-    if version < PLACED_AHEAD_SINCE and getattr(operation, "ahead", False):
-        raise Unsupported(
-            f"the cluster is at version {version}, placing a name before its push needs "
-            f"{PLACED_AHEAD_SINCE}; it rises when all trackers run release "
-            f"{SOFTWARE_SINCE[PLACED_AHEAD_SINCE]} or later. Push first. Nothing was done"
-        )
+    agents.check_fields(operation, version)
 
 
-def _needs_more_than(version: int, operation: Operation, message: Mapping[str, Any]) -> bool:
+def _needs_more_than(
+    version: int, operation: Operation, message: Mapping[str, Any], agents: AgentService
+) -> bool:
     """Whether a cluster at ``version`` refuses a field of this write, or drops its signatures."""
     try:
-        _check_fields_allowed(operation, version)
+        _check_fields_allowed(operation, version, agents)
     except Unsupported:
         return True
     return version < SIGNED_SINCE and any(map(message.get, SIGNED_FIELDS))
@@ -160,7 +132,7 @@ def _needs_more_than(version: int, operation: Operation, message: Mapping[str, A
 class Requests:
     """Checks each client request, and passes it to its handler. ``admin`` answers the
     administrative ones. ``signer`` returns the signer of peers' tickets, or None in a cluster
-    without identity."""
+    without identity. The handlers of the other parts' ``services`` use the public members."""
 
     def __init__(
         self,
@@ -173,43 +145,40 @@ class Requests:
         rounds: RoundBudget,
         boundary: Boundary,
         signer: Callable[[], TicketSigner | None],
+        services: Services,
     ) -> None:
         self._signer = signer
-        self._loop = loop
-        self._limits = limits
-        self._replica = replica
+        self.loop = loop
+        self.limits = limits
+        self.bind = bind
+        self.replica = replica
         self._admin = admin
         self._rounds = rounds
-        self._boundary = boundary
+        self.boundary = boundary
         self._stopping: ShuttingDown | None = None
         self._sessions = SessionShares(MachineLimits().sessions_max)
         self._swarms = SwarmShares()
         self._rates = RequestRates()
-        self._reach = Reach(lambda: replica.machine, bind)
-        self.leases = Leases(replica, self._reach, loop.time)
+        self._is_on_network = not own_addresses.says_loopback(bind.host)
+        self._agents = services.agents(self)
+        self.leases = Leases(replica, self._agents, loop.time)
         self._watches = Watches(loop, replica, limits, boundary, ClientConnection.do)
         self._invitations = InvitationBoard(loop, self._has_lease, limits.watches_max, boundary)
-        self._assignments = AssignmentBoard(
-            loop, replica, limits.watches_max, boundary, self._is_behind
-        )
         self._write_queues = WriteQueues(loop, limits.watches_max, boundary)
         self._job_queues = WriteQueues(loop, limits.watches_max, boundary, JOB_HOLD_S)
-        self.mirror_use = MirrorUse(loop.time)
-        self.handlers: dict[str, Callable[[ClientRequest], None]] = {
+        self.handlers: dict[str, Handler] = {
             **dict.fromkeys(commands.BY_NAME, self._run_admin),
-            **{cls.op: self._write for cls in commands.WRITES},
+            **{cls.op: self.write for cls in commands.WRITES},
             **{cls.op: self._read for cls in commands.READS},
             commands.Publish.op: self._publish,
             commands.WatchChanges.op: self._watch,
             commands.Renew.op: self._renew_lease,
             commands.QueueWrite.op: self._queue_write,
             commands.QueueJob.op: self._queue_job,
-            commands.ReportMirror.op: self._report_mirror,
             commands.Invite.op: self._invite,
             commands.Invitations.op: self._await_invitations,
-            commands.ReportAgent.op: self._report_agent,
-            commands.RegisterAgent.op: self._register_agent,
-            commands.AwaitAssignments.op: self._await_assignments,
+            **self._agents.handlers,
+            **services.mirrors(self).handlers,
         }
 
     @property
@@ -237,7 +206,7 @@ class Requests:
                 check_signer(principal.key, request.message)
             if principal is not None and op in rights.AS_PEER:
                 rights.check_peer(principal, request.message.get("peer"))
-        if self._rounds.backlog >= OVERLOAD and op not in _RUN_LATE:
+        if self._rounds.backlog >= OVERLOAD and op not in commands.HEARTBEATS:
             self._require_time_left(request)
         if op in _CHECKED_HERE:
             self._run_or_confirm(handler, request)
@@ -246,30 +215,28 @@ class Requests:
 
     def _require_time_left(self, request: ClientRequest) -> None:
         """Raise :class:`Busy` for a request that has waited for its turn beyond its deadline."""
-        now_s = self._loop.time()
-        if now_s > max(self._deadline_s(request), request.read_s + LATE_S):
+        now_s = self.loop.time()
+        if now_s > max(self.deadline_s(request), request.read_s + LATE_S):
             raise Busy(
                 f"the request waited for {now_s - request.read_s:.1f} s among those of "
                 f"{self._rounds.backlog} clients; not run",
                 retry_after_s=RETRY_MAX_S,
             )
 
-    def _run_or_confirm(
-        self, handler: Callable[[ClientRequest], None], request: ClientRequest
-    ) -> None:
+    def _run_or_confirm(self, handler: Handler, request: ClientRequest) -> None:
         """Run ``handler``. If it refuses for good, catch up with the log and run it again. A
         tracker that has just started knows nothing of recent leases and roles."""
         try:
             handler(request)
         except (NotFound, Forbidden, Conflict):
-            self._when_current(request, partial(handler, request))
+            self.when_current(request, partial(handler, request))
 
-    def _when_current(self, request: ClientRequest, work: Callable[[], None]) -> None:
+    def when_current(self, request: ClientRequest, work: Callable[[], None]) -> None:
         """Catch up with the log, and then let ``work`` answer ``request`` or raise a refusal."""
-        connection, deadline_s = request.connection, self._deadline_s(request)
+        connection, deadline_s = request.connection, self.deadline_s(request)
         go_on = partial(self._query_in_slice, partial(self._caught_up, request, work), connection)
         level, owner = Level.LINEARIZABLE, connection.owner
-        self._replica.read(level, 0, deadline_s, go_on, owner=owner, holder=connection)
+        self.replica.read(level, 0, deadline_s, go_on, owner=owner, holder=connection)
 
     def _caught_up(
         self, request: ClientRequest, work: Callable[[], None], error: P2PError | None
@@ -283,23 +250,23 @@ class Requests:
         except P2PError as refusal:
             request.answer({**refusal.to_wire(), "request": request_of(request.message)}, NOWHERE)
         except Exception as failure:  # noqa: BLE001 the boundary: the replica's step calls this
-            request.answer(self._boundary.met(request.message["op"], failure).to_wire(), NOWHERE)
+            request.answer(self.boundary.met(request.message["op"], failure).to_wire(), NOWHERE)
 
     def _check_rate(self, actor: Actor | None, op: str) -> None:
         """Raise :class:`Busy` if ``actor`` exceeds its quota of requests per second. Pings are
         exempt, because they tell clients that a tracker is alive."""
         if actor is None or op == commands.Ping.op:
             return
-        per_s = self._replica.machine.quota(actor, "requests_s")
+        per_s = self.replica.machine.quota(actor, "requests_s")
         if per_s:
-            self._rates.take(actor.key, per_s, self._loop.time())
+            self._rates.take(actor.key, per_s, self.loop.time())
 
     def stop(self) -> None:
         """Refuse new requests and end the long polls. Idempotent."""
         self._stopping = ShuttingDown("this tracker is stopping; not run")
         self._watches.close()
         self._invitations.polls.close()
-        self._assignments.close()
+        self._agents.close()
         self._write_queues.close()
         self._job_queues.close()
 
@@ -311,60 +278,62 @@ class Requests:
         """Drop the long polls of a closed connection."""
         self._watches.forget(connection)
         self._invitations.polls.forget(connection)
-        self._assignments.polls.forget(connection)
+        self._agents.forget(connection)
         self._write_queues.forget(connection)
         self._job_queues.forget(connection)
 
     def each_second(self) -> None:
         self.leases.log_batch(is_overloaded=self._is_overloaded())
-        self._assignments.look_after_long_polls()
+        self._agents.each_second()
 
-    def _deadline_s(self, request: ClientRequest) -> float:
+    def deadline_s(self, request: ClientRequest) -> float:
+        """Return the loop time by which to answer. Raises :class:`BadRequest`."""
         left_ms: object = request.message.get("deadline_ms", DEADLINE_DEFAULT_MS)
         if type(left_ms) is not int or not 0 <= left_ms <= INTEGER_MAX:
             left_ms = check_int("deadline_ms", left_ms, 0, INTEGER_MAX)  # raises the error
-        return request.read_s + min(left_ms / 1000, self._limits.request_deadline_max_s)
+        return request.read_s + min(left_ms / 1000, self.limits.request_deadline_max_s)
 
     # -- writes ----------------------------------------------------------------------------------
 
     def _publish(self, request: ClientRequest) -> None:
-        """Submit a publish by a faster path than :meth:`_write`, because most operations are
+        """Submit a publish by a faster path than :meth:`write`, because most operations are
         publishes. It builds no object, and logs an array once all trackers support that."""
-        version = self._replica.machine.version
+        version = self.replica.machine.version
         if (
             version < ROWS_SINCE
             or (version < SIGNED_SINCE and request.message.get("signature"))
             or not request.message.keys().isdisjoint(_BEYOND_ROW)
         ):
-            self._write(request)
+            self.write(request)
             return
         row, signature = commands.publish_row(request.message), b""
         if request.message.get("signature", b"") != b"":
             check_signature("signature", request.message["signature"])
             signature = self._with_signatures(request.message).get("signature", b"")
-        deadline_s = self._deadline_s(request)
+        deadline_s = self.deadline_s(request)
         numbers = numbered(request.message)
         packed = pack_publish(*numbers, row, signature)
         self._submit(request, numbers[0], packed, deadline_s, row[:1])
 
-    def _write(self, request: ClientRequest) -> None:
+    def write(self, request: ClientRequest) -> None:
         """Parse a write, and submit it to the log.
 
         If the cluster version seems too low for the write, a linearizable read confirms that first.
         A tracker that has just started may not have applied the entry that raised the version.
         """
-        operation, version = commands.parse(request.message), self._replica.machine.version
-        if version >= NEWEST or not _needs_more_than(version, operation, request.message):
+        message = request.message
+        operation, version = commands.parse(message), self.replica.machine.version
+        if version >= NEWEST or not _needs_more_than(version, operation, message, self._agents):
             self._write_parsed(request, operation)
         else:
-            self._when_current(request, partial(self._write_if_allowed, request, operation))
+            self.when_current(request, partial(self._write_if_allowed, request, operation))
 
     def _write_if_allowed(self, request: ClientRequest, operation: Operation) -> None:
-        _check_fields_allowed(operation, self._replica.machine.version)
+        _check_fields_allowed(operation, self.replica.machine.version, self._agents)
         self._write_parsed(request, operation)
 
     def _write_parsed(self, request: ClientRequest, operation: Operation) -> None:
-        deadline_s = self._deadline_s(request)
+        deadline_s = self.deadline_s(request)
         if isinstance(operation, commands.OpenSession):
             self._open_session(request, operation, deadline_s)
             return
@@ -377,10 +346,7 @@ class Requests:
         if isinstance(operation, commands.Join | commands.JoinMany):
             operation = self._admitted_joins(operation, request.connection)
             request = request._replace(answer=partial(self._joined, request.answer))
-            if self._reach.applies:
-                operation = self._reach.join(operation, request.connection.is_near)
-        elif isinstance(operation, commands.ReportAgent) and self._reach.applies:
-            operation = self._reach.report(operation, request.connection.is_near)
+        operation = self._agents.as_logged(operation, request.connection)
         packed = pack_operation(*numbers, self._with_signatures(operation.to_wire()))
         names = commands.names_written(operation)
         self._submit(request, numbers[0], packed, deadline_s, names)
@@ -388,7 +354,7 @@ class Requests:
     def _with_signatures(self, fields: Mapping[str, Any]) -> Mapping[str, Any]:
         """Return an operation's fields as they are logged, which is without signatures while older
         releases read the log. Raises :class:`BadRequest` for a signature from the future."""
-        if self._replica.machine.version < SIGNED_SINCE:
+        if self.replica.machine.version < SIGNED_SINCE:
             return {key: value for key, value in fields.items() if key not in SIGNED_FIELDS}
         for key in TIMED_FIELDS:
             if key in fields:
@@ -410,12 +376,12 @@ class Requests:
         refusal.
         """
         actor = request.connection.actor
-        if actor is None or self._replica.machine.refusal(actor, names) is None:
+        if actor is None or self.replica.machine.refusal(actor, names) is None:
             self._submit_allowed(request, session, packed, deadline_s)
             return
         # Not a nested function: its variables would take time in the usual case as well.
         go_on = partial(self._submit_if_allowed, request, session, packed, deadline_s, names)
-        self._when_current(request, go_on)
+        self.when_current(request, go_on)
 
     def _submit_if_allowed(
         self,
@@ -425,7 +391,7 @@ class Requests:
         deadline_s: float,
         names: Sequence[str],
     ) -> None:
-        if refusal := self._replica.machine.refusal(request.connection.actor, names):
+        if refusal := self.replica.machine.refusal(request.connection.actor, names):
             raise refusal
         self._submit_allowed(request, session, packed, deadline_s)
 
@@ -436,12 +402,12 @@ class Requests:
         message, read_s, answer, connection = request
         op = message["op"]
         if session in connection.proven and "secret" not in message:  # the usual case
-            self._replica.submit(packed, deadline_s, answer, op=op, since_s=read_s)
+            self.replica.submit(packed, deadline_s, answer, op=op, since_s=read_s)
             return
         secret, actor = check_secret(message), connection.actor
         user = User(connection.proven, secret, "" if actor is None else actor.key)
         go_on = partial(self._session_confirmed, packed, deadline_s, answer, op)
-        admit(self._replica, session, user, deadline_s, go_on)
+        admit(self.replica, session, user, deadline_s, go_on)
 
     def _session_confirmed(
         self,
@@ -454,7 +420,7 @@ class Requests:
         try:
             if error is not None:
                 raise error
-            self._replica.submit(packed, deadline_s, answer, op=op)
+            self.replica.submit(packed, deadline_s, answer, op=op)
         except P2PError as refused:
             answer(error_reply(refused, packed), NOWHERE)
 
@@ -464,8 +430,8 @@ class Requests:
         """Submit the opening of a request session, within the client's share of sessions. Raises
         :class:`LimitReached`."""
         connection = request.connection
-        now_ms = round(self._loop.time() * 1000)
-        in_use = self._replica.machine.counts()["sessions"]
+        now_ms = round(self.loop.time() * 1000)
+        in_use = self.replica.machine.counts()["sessions"]
         self._sessions.check(connection.owner, connection.sessions, in_use, now_ms)
         self._sessions.opened(connection.owner, now_ms)
         connection.sessions += 1
@@ -480,7 +446,7 @@ class Requests:
         if connection.actor is not None:
             logged["by"] = connection.actor
         packed = pack_operation(0, 0, 0, logged)
-        self._replica.submit(packed, deadline_s, opened, op=operation.op)
+        self.replica.submit(packed, deadline_s, opened, op=operation.op)
         connection.opening += 1
 
     def _admitted_joins(
@@ -504,31 +470,31 @@ class Requests:
 
     def _count_join(self, wanted: commands.Join, connection: ClientConnection) -> None:
         """Count a new swarm membership against the client's share. Raises :class:`LimitReached`."""
-        room = self._replica.machine.capacity_for(wanted)
+        room = self.replica.machine.capacity_for(wanted)
         if room is not None:
-            now_ms = round(self._loop.time() * 1000)
+            now_ms = round(self.loop.time() * 1000)
             self._swarms.join(connection.owner, room, now_ms, first=not connection.joined)
             connection.joined = True
 
     def _joined(self, answer: ReplyCallback, reply: Reply, at: Position) -> None:
         if self._signer() is not None and "ok" in (found := opened(reply)):
-            reply = {"ok": found["ok"] | self._for_tickets()}
+            reply = {"ok": found["ok"] | self.for_tickets()}
         answer(reply, at)
 
     # -- tickets ---------------------------------------------------------------------------------
 
-    def _for_tickets(self) -> dict[str, Any]:
+    def for_tickets(self) -> dict[str, Any]:
         """Return the reply fields that peers need to check each other's tickets: the trackers' keys
         and the logical time."""
         if self._signer() is None:
             return {}
-        machine = self._replica.machine
+        machine = self.replica.machine
         return {"signers": machine.tracker_keys(), "time_ms": machine.time_ms}
 
     def _ticket(self, wanted: commands.Peers, actor: Actor | None) -> dict[str, Any]:
         """Return the reply fields for checking tickets, and a ticket for the content if ``actor``
         wants one and may have it."""
-        found, machine, signer = self._for_tickets(), self._replica.machine, self._signer()
+        found, machine, signer = self.for_tickets(), self.replica.machine, self._signer()
         if signer is None or actor is None or not wanted.ticket:
             return found
         # In its first moments a tracker is not in the log, and peers would refuse its tickets.
@@ -541,32 +507,32 @@ class Requests:
     def _read(self, request: ClientRequest) -> None:
         message, _, answer, connection = request
         operation = commands.parse(message)
-        deadline_s = self._deadline_s(request)
+        deadline_s = self.deadline_s(request)
         level = level_of(message)
         seen = check_int("seen", message.get("seen", 0), 0, INTEGER_MAX)
-        if isinstance(operation, commands.Peers) and self._reach.applies:
+        if isinstance(operation, commands.Peers) and self._is_on_network:
             answer = partial(self._answer_peers, answer, connection.is_near)
-        elif type(operation) in EXTENDED:
+        elif type(operation) in self._agents.extended_reads:
             answer = partial(self._answer_extended, answer, operation)
         query = partial(self._query, operation, connection.actor if connection else None, answer)
         answered = query
         if level is not Level.LOCAL:
             answered = partial(self._query_in_slice, query, connection)
         owner = connection.owner if connection is not None else ""
-        self._replica.read(level, seen, deadline_s, answered, owner=owner, holder=connection)
+        self.replica.read(level, seen, deadline_s, answered, owner=owner, holder=connection)
 
     def _answer_peers(
         self, answer: ReplyCallback, is_near: bool, reply: Reply, at: Position
     ) -> None:
         if "ok" in (found := opened(reply)):
-            reply = {"ok": self._reach.peers(found["ok"], is_near)}
+            reply = {"ok": reachable(found["ok"], self.replica.machine, is_near)}
         answer(reply, at)
 
     def _answer_extended(
         self, answer: ReplyCallback, read: Operation, reply: Reply, at: Position
     ) -> None:
         if "ok" in (found := opened(reply)):
-            reply = {"ok": with_extras(read, found["ok"], self._replica.machine)}
+            reply = {"ok": self._agents.with_extras(read, found["ok"])}
         answer(reply, at)
 
     def _query_in_slice(
@@ -590,12 +556,12 @@ class Requests:
         if error is not None:
             answer(error.to_wire(), NOWHERE)
             return
-        machine = self._replica.machine
+        machine = self.replica.machine
         at = (machine.applied, 0)
         try:
             if isinstance(operation, commands.List) and self._rounds.crowded:
                 operation = replace(operation, limit=min(operation.limit, SHORT_PAGE))
-            found = machine.query(operation, actor, self._replica.time_ms())
+            found = machine.query(operation, actor, self.replica.time_ms())
             is_long_search = isinstance(operation, commands.List) and "after" in found
             if is_long_search or len(found.get("files", ())) >= SHORT_PAGE:
                 self._rounds.note_long()
@@ -605,39 +571,40 @@ class Requests:
         except P2PError as refusal:
             answer(refusal.to_wire(), at)
         except Exception as failure:  # noqa: BLE001 the boundary: the replica's step calls this
-            answer(self._boundary.met(operation.op, failure).to_wire(), NOWHERE)
+            answer(self.boundary.met(operation.op, failure).to_wire(), NOWHERE)
 
     # -- others ----------------------------------------------------------------------------------
 
     def _run_admin(self, request: ClientRequest) -> None:
         operation = commands.parse(request.message)
-        self._admin(operation, self._deadline_s(request), request.answer, request.connection)
+        self._admin(operation, self.deadline_s(request), request.answer, request.connection)
 
     def _watch(self, request: ClientRequest) -> None:
         wanted = commands.WatchChanges.from_wire(request.message)
         connection = request.connection
-        deadline_s, answer = self._deadline_s(request), request.answer
+        deadline_s, answer = self.deadline_s(request), request.answer
         owner, actor = connection.owner, connection.actor
         self._watches.watch(wanted, deadline_s, connection, answer, owner, actor)
 
     def _renew_lease(self, request: ClientRequest) -> None:
         peer = commands.Renew.from_wire(request.message).peer
-        self._deadline_s(request)  # raises if it is invalid
+        self.deadline_s(request)  # raises if it is invalid
         left_ms = self.leases.renew(peer, request.connection)
-        request.answer({"ok": {"lease_ms": left_ms, **self._for_tickets()}}, NOWHERE)
+        request.answer({"ok": {"lease_ms": left_ms, **self.for_tickets()}}, NOWHERE)
 
-    def _is_behind(self) -> bool:
-        return self._rounds.backlog > BEHIND or self._replica.admission.under_way > BEHIND
+    def is_behind(self) -> bool:
+        """Return whether more than :data:`BEHIND` clients or writes wait."""
+        return self._rounds.backlog > BEHIND or self.replica.admission.under_way > BEHIND
 
     def _is_overloaded(self) -> bool:
         """Return whether hundreds of a large fleet's hosts wait, for their turn or for the log."""
         if self._rounds.backlog >= OVERLOAD:
             return True
-        is_large = self._replica.machine.placements.progress.agents >= OVERLOAD
-        return is_large and self._replica.admission.under_way >= OVERLOAD
+        is_large = self.replica.machine.agents >= OVERLOAD
+        return is_large and self.replica.admission.under_way >= OVERLOAD
 
     def _has_lease(self, peer: str) -> bool:
-        return self._replica.machine.lease_left_ms(peer) is not None
+        return self.replica.machine.lease_left_ms(peer) is not None
 
     def _queue_write(self, request: ClientRequest) -> None:
         self._queue(request, commands.QueueWrite.from_wire(request.message), self._write_queues)
@@ -650,51 +617,34 @@ class Requests:
     ) -> None:
         """Add a writer to a name's queue at the leader, or remove it. A follower declines,
         so the client moves on until all writers meet at the leader."""
-        deadline_s, connection = self._deadline_s(request), request.connection
+        deadline_s, connection = self.deadline_s(request), request.connection
         if connection.actor is not None and (
-            refusal := self._replica.machine.refusal(connection.actor, (wanted.name,))
+            refusal := self.replica.machine.refusal(connection.actor, (wanted.name,))
         ):
             raise refusal
         if wanted.done:
             queues.leave(wanted.name, wanted.writer)
             request.answer({"ok": {}}, NOWHERE)
             return
-        if not self._replica.leads:
+        if not self.replica.leads:
             raise Unavailable("only the leader has the queues of writers; try another tracker")
-        with self._resting(request) as answer:
+        with self.resting(request) as answer:
             queues.wait(wanted, deadline_s, connection, answer, connection.owner)
-
-    def _report_mirror(self, request: ClientRequest) -> None:
-        self._deadline_s(request)  # raises if it is invalid
-        self.mirror_use.note(commands.ReportMirror.from_wire(request.message))
-        request.answer({"ok": {}}, NOWHERE)
 
     def _invite(self, request: ClientRequest) -> None:
         invite = commands.Invite.from_wire(request.message)
-        self._deadline_s(request)  # raises if it is invalid
+        self.deadline_s(request)  # raises if it is invalid
         reply = self._invitations.invite(invite, request.connection.host)
         request.answer({"ok": reply}, NOWHERE)
 
     def _await_invitations(self, request: ClientRequest) -> None:
         wanted = commands.Invitations.from_wire(request.message)
-        deadline_s, connection = self._deadline_s(request), request.connection
-        with self._resting(request) as answer:
+        deadline_s, connection = self.deadline_s(request), request.connection
+        with self.resting(request) as answer:
             self._invitations.wait(wanted, deadline_s, connection, answer, connection.owner)
 
-    def _await_assignments(self, request: ClientRequest) -> None:
-        wanted = commands.AwaitAssignments.from_wire(request.message)
-        # The reply must not be older than one that the agent has had from another tracker.
-        self._when_current(request, partial(self._wait_for_assignments, request, wanted))
-
-    def _wait_for_assignments(
-        self, request: ClientRequest, wanted: commands.AwaitAssignments
-    ) -> None:
-        deadline_s, connection = self._deadline_s(request), request.connection
-        with self._resting(request) as answer:
-            self._assignments.wait(wanted, deadline_s, connection, answer, connection.owner)
-
     @contextmanager
-    def _resting(self, request: ClientRequest) -> Iterator[PollCallback]:
+    def resting(self, request: ClientRequest) -> Iterator[PollCallback]:
         """Yield the reply callback for a long poll. The poll does not keep its connection from
         counting as idle. If the block raises, the poll has not begun."""
         connection = request.connection
@@ -709,29 +659,3 @@ class Requests:
         except BaseException:
             connection.resting -= 1
             raise
-
-    def _report_agent(self, request: ClientRequest) -> None:
-        """Log an agent's report, unless :mod:`~tracker_raft.server.leases` answers it."""
-        message, connection = request.message, request.connection
-        said, numbers = commands.ReportAgent.from_wire(message), numbered(message)
-        is_known = numbers[0] in connection.proven and "secret" not in message
-        if is_known and (ok := self.leases.heartbeat(said, numbers, connection)):
-            drops = self._replica.machine.drops_mark()
-            request.answer({"ok": {**ok, "drops": drops, **self._for_tickets()}}, NOWHERE)
-        else:
-            self._log_report(request, said)
-
-    def _register_agent(self, request: ClientRequest) -> None:
-        self._log_report(request, commands.RegisterAgent.from_wire(request.message))
-
-    def _log_report(self, request: ClientRequest, said: commands.ReportAgent) -> None:
-        more = self.leases.heard(said, request.connection)
-        self._write(request._replace(answer=partial(self._reported, request.answer, more)))
-
-    def _reported(
-        self, answer: ReplyCallback, more: dict[str, Any], reply: Reply, at: Position
-    ) -> None:
-        if "ok" in (found := opened(reply)):
-            more = more and more | self._for_tickets()
-            reply = {"ok": {**found["ok"], **more, "drops": self._replica.machine.drops_mark()}}
-        answer(reply, at)

@@ -25,7 +25,8 @@ from tracker_raft.raft.proposals.pending import ReplyCallback
 from tracker_raft.raft.replica import Replica
 from tracker_raft.server.buffers import Buffers
 from tracker_raft.server.connection import MEMBERS_FEATURE, ClientConnection
-from tracker_raft.server.requests import AdminCallback, ClientRequest, Requests
+from tracker_raft.server.requests import AdminCallback, Requests
+from tracker_raft.server.services import ClientRequest, Services
 from tracker_raft.server.time_slices import RoundBudget
 from tracker_raft.support.boundary import Boundary
 from tracker_raft.support.net.acceptor import CLEAR_REFUSAL, Acceptor
@@ -55,9 +56,10 @@ class Certified(Protocol):
 class Server:
     """Serves the clients of one tracker.
 
-    ``admin`` answers administrative requests. ``protection`` says who may connect; the rights of
-    each connection with TLS are checked. ``is_revoked`` takes the key of a principal, and
-    ``revocations`` returns another value whenever it may give another answer.
+    ``admin`` answers administrative requests, and ``services`` those of the other parts.
+    ``protection`` says who may connect; the rights of each connection with TLS are checked.
+    ``is_revoked`` takes the key of a principal, and ``revocations`` returns another value whenever
+    it may give another answer.
     """
 
     def __init__(
@@ -67,6 +69,7 @@ class Server:
         replica: Replica,
         trackers: Callable[[], list[str]],
         admin: AdminCallback,
+        services: Services,
         boundary: Boundary,
         protection: Protection | None = None,
         is_revoked: Callable[[str], bool] = lambda key: False,
@@ -93,6 +96,7 @@ class Server:
             rounds=self.rounds,
             boundary=boundary,
             signer=self._signer,
+            services=services,
         )
         self._busy: Busy | None = None
         self._busy_packed = b""

@@ -132,6 +132,7 @@ SUCCESSORS: Final = {
     "tracker_raft.machine.placement": "tracker_raft.fleet.machine",
     "tracker_raft.protocol.origins": "tracker_raft.origins.protocol.operations",
     "tracker_raft.server.mirror_use": "tracker_raft.origins.mirror_counts",
+    "tracker_raft.server.renewals": "tracker_raft.server.leases",
     "tracker_raft.settings.switches": "tracker_raft.fleet.switch_settings",
     "peer.content.edits": "peer.fleet.pushing.edits",
     "peer.support.own_changes": "peer.fleet.own_changes",

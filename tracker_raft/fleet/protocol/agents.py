@@ -142,6 +142,7 @@ class ReportAgent(Operation):
     """
 
     cost = OF_A_HEARTBEAT
+    is_heartbeat = True
 
     peer: str
     host: str

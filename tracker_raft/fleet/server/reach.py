@@ -16,27 +16,22 @@ Rules
   choose another agent, and a push shows the cure.
 * When the verdict changes, the agent has to join again. If it has become cut off, its lease is not
   renewed, because only a new lease can list a whole copy as partial.
-* A caller on another machine is not given loopback addresses while any peer is on the network.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from dataclasses import replace
-from functools import lru_cache
-from itertools import islice
-from typing import Any, Final
+from typing import Final
 
 from tracker_raft.config import Address
 from tracker_raft.fleet.protocol.agents import REPORTS_MAX, AgentReport, FetchState, ReportAgent
 from tracker_raft.fleet.protocol.failure_codes import FailureCode
 from tracker_raft.machine import TrackerMachine
 from tracker_raft.protocol.commands import Join, JoinMany
+from tracker_raft.server.loopback_peers import is_on_loopback, network_hosts
 from tracker_raft.support.net import own_addresses
 
-HOSTS_MAX: Final = 64
-"""The most peer hosts that are examined in the search for another machine. One machine has fewer
-addresses than this."""
 CUT_OFF: Final = (
     "it serves on a loopback address, so no other host can fetch its copy. Restart its agent with "
     "--listen and an address of the network"
@@ -49,13 +44,8 @@ def is_here(host: str) -> bool:
     return own_addresses.is_own(number) if number else own_addresses.is_own_name(host)
 
 
-@lru_cache(maxsize=16_384)  # each reply names up to 200 addresses
-def _is_on_loopback(address: str) -> bool:
-    return own_addresses.says_loopback(Address.logged(address).host)
-
-
 class Reach:
-    """Decides which agents other hosts cannot reach, and adjusts requests and replies for that.
+    """Decides which agents other hosts cannot reach, and adjusts their requests for that.
     ``bind`` is the tracker's listening address.
 
     In each method, ``is_near`` says whether the request came from the tracker's machine.
@@ -114,22 +104,8 @@ class Reach:
             return False
         return any(peer in holders.of(one) for one in lease.contents)
 
-    def peers(self, found: dict[str, Any], is_near: bool) -> dict[str, Any]:
-        """Return the reply to ``peers`` without loopback addresses, if the caller is remote and any
-        peer is on the network."""
-        if is_near or not any(self._network_hosts()):
-            return found
-        peers = [one for one in found["peers"] if not _is_on_loopback(one["address"])]
-        return found | {"peers": peers, "total": found["total"] - len(found["peers"]) + len(peers)}
-
     def _is_cut_off(self, peer: str, address: str, is_near: bool) -> bool:
         machine = self._machine()
-        if not _is_on_loopback(address) or not machine.placements.counts_served_copies_of(peer):
+        if not is_on_loopback(address) or not machine.placements.counts_served_copies_of(peer):
             return False
-        return any(not (is_near and self._is_here(one)) for one in self._network_hosts())
-
-    def _network_hosts(self) -> Iterator[str]:
-        """Iterate over the peers' hosts that are not loopback. Callers stop at the first host that
-        decides. Peers choose their addresses, so the search has a limit too."""
-        hosts = islice(self._machine().overview().hosts(), HOSTS_MAX)
-        return (one for one in hosts if not own_addresses.says_loopback(one))
+        return any(not (is_near and self._is_here(one)) for one in network_hosts(machine))

@@ -15,6 +15,7 @@ from ports import free_port
 from replica_driver import LIMITS, TIMING
 
 from tracker_raft.config import MIB, Address, Member, NodeConfig
+from tracker_raft.node.tracker import TrackerServices
 from tracker_raft.protocol import wire
 from tracker_raft.raft.log.directory import Directory, ThreadWriter
 from tracker_raft.raft.log.segments import Identity
@@ -70,6 +71,7 @@ async def with_its_server(
         replica=replica,
         trackers=lambda: [str(client)],
         admin=lambda operation, deadline_s, answer, asker: answer({"ok": {}}, (0, 0)),
+        services=TrackerServices(),
         boundary=replica.boundary,
     )
     await server.start()

@@ -24,6 +24,7 @@ from tracker_raft.errors import (
     UnknownOperation,
 )
 from tracker_raft.machine.tables import DECODER
+from tracker_raft.node.tracker import TrackerServices
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.commands import INTEGER_MAX, Level, check_int
 from tracker_raft.protocol.entries import ROWS_SINCE, unpack_operation
@@ -112,6 +113,7 @@ class Asked:
             replica=replica,
             trackers=list,
             admin=lambda *asked: None,
+            services=TrackerServices(),
             boundary=Boundary(),
         )
 
@@ -299,7 +301,7 @@ def test_each_operation_of_the_protocol_is_handled() -> None:
     handlers = NEW.server.requests.handlers
     assert handlers.keys() == commands.BY_NAME.keys()
     places = {word: handler.__name__ for word, handler in handlers.items()}
-    writes = {cls.op: "_write" for cls in commands.WRITES}
+    writes = {cls.op: "write" for cls in commands.WRITES}
     reads = {cls.op: "_read" for cls in commands.READS}
     special = {"publish": "_publish", "watch": "_watch", "renew": "_renew_lease"}
     special |= {"invite": "_invite", "invitations": "_await_invitations"}

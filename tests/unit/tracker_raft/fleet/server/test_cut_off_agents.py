@@ -7,6 +7,7 @@ from tracker_raft.config import Address
 from tracker_raft.fleet.protocol.agents import AgentReport, FetchState
 from tracker_raft.fleet.server.reach import CUT_OFF, Reach
 from tracker_raft.protocol import commands as ops
+from tracker_raft.server.loopback_peers import reachable
 
 TRACKER, OTHER, LOOPBACK = "10.0.0.1", "10.0.0.2", "127.0.1.1:7100"
 ONE = content("one")
@@ -90,7 +91,7 @@ def test_only_callers_on_this_machine_get_loopback_addresses_in_a_network():
     cluster.stores(True)
 
     def given(is_near):
-        found = cluster.reach.peers(cluster.query(ops.Peers(ONE)), is_near)
+        found = reachable(cluster.query(ops.Peers(ONE)), cluster.machine, is_near)
         return [one["peer"] for one in found["peers"]], found["total"]
 
     assert given(False) == (["a"], 1)

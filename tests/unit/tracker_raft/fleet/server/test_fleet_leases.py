@@ -12,6 +12,7 @@ from tracker_raft.config import Address, Member, NodeConfig
 from tracker_raft.errors import Busy, NoLeader
 from tracker_raft.fleet.server import progress
 from tracker_raft.machine import TrackerMachine
+from tracker_raft.node.tracker import TrackerServices
 from tracker_raft.protocol.commands import Level, ReadAgents, ReadRollout
 from tracker_raft.protocol.entries import unpack_operation
 from tracker_raft.server import outage
@@ -52,7 +53,14 @@ class Tracker:
             asyncio.get_running_loop().time = lambda: self.now_s
             at = Address("127.0.0.1", 1)
             config = NodeConfig("n1", Path("n1"), (Member("n1", at),), at, at, at)
-            return Server(config, replica=self, trackers=list, admin=print, boundary=Boundary())
+            return Server(
+                config,
+                replica=self,
+                trackers=list,
+                admin=print,
+                services=TrackerServices(),
+                boundary=Boundary(),
+            )
 
         self.server = asyncio.run(make())
 
