@@ -4,7 +4,7 @@ once.
 To learn how it works, read these five files first:
 
 1. ``fetching/fetcher.py`` takes one request from its name to its destination.
-2. ``transfer/swarm/brain.py`` decides which piece to request from which peer.
+2. ``transfer/swarm/scheduler.py`` decides which piece to request from which peer.
 3. ``files/store.py`` verifies each piece, and then writes it.
 4. ``transfer/upload/seeder.py`` serves pieces to other peers.
 5. ``node.py`` puts a :class:`Peer` together.

@@ -26,13 +26,13 @@ from peer.transfer.announce.trackers import PeerFinder
 from peer.transfer.download.peer_table import PeerTable
 from peer.transfer.download.pool import PeerPool
 from peer.transfer.protocol.messages import EXCHANGED_MAX
-from peer.transfer.swarm.brain import Swarm
 from peer.transfer.swarm.decisions import Disconnect, Done, GiveUp, RequestRun, Wait
 from peer.transfer.swarm.held import PASS_S
 from peer.transfer.swarm.known_peers import FRUITLESS_MAX, KnownPeer, KnownPeers
 from peer.transfer.swarm.need import Need
 from peer.transfer.swarm.peer_selection import Candidate, PeerSelection, layered
 from peer.transfer.swarm.picker import block_pieces
+from peer.transfer.swarm.scheduler import Swarm
 from peer.transfer.upload.first_copies import FirstCopies, Proposals
 from peer.transfer.upload.seeder import CONNECT_AGAIN_S
 from peer.transfer.upload.slots import Slots

@@ -17,7 +17,7 @@ from unittest.mock import patch
 from peer import Peer, PeerLimits, Progress
 from peer.files.scan import SourceFile
 from peer.limits import DEFAULT_TUNING
-from peer.transfer.swarm.brain import Swarm
+from peer.transfer.swarm.scheduler import Swarm
 from tracker_raft.errors import P2PError
 
 NAME = "chaos/swarm"

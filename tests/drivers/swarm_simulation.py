@@ -15,8 +15,8 @@ from collections.abc import Callable
 
 from peer.content.pieces import PieceMap, Run
 from peer.content.ranges import Ranges
-from peer.transfer.swarm.brain import Swarm
 from peer.transfer.swarm.decisions import Done, RequestRun, Wait
+from peer.transfer.swarm.scheduler import Swarm
 
 NEWS_S = 0.05
 LATENCY_S = 0.01

@@ -20,7 +20,6 @@ from peer.content.pieces import PieceMap, Run
 from peer.content.ranges import Ranges, first_common
 from peer.limits import DEFAULT_TUNING
 from peer.transfer.swarm import picker
-from peer.transfer.swarm.brain import Swarm
 from peer.transfer.swarm.decisions import (
     Disconnect,
     Done,
@@ -29,6 +28,7 @@ from peer.transfer.swarm.decisions import (
     RequestRun,
     Wait,
 )
+from peer.transfer.swarm.scheduler import Swarm
 
 PIECE = 64
 NOW_S = 100.0

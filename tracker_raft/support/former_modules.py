@@ -42,6 +42,7 @@ SUCCESSORS: Final = {
     ),
     **_moved("listings relayed unchanged urls", out_of="peer.pushing", into="peer.origins.pushing"),
     **_moved("agent_socket loads", out_of="peer.support", into="peer.fleet"),
+    "peer.transfer.swarm.brain": "peer.transfer.swarm.scheduler",
     "peer.support.lagging": "peer.following.lagging",
     **_moved("host_store pushed_files", out_of="peer.transfer.delta", into="peer.fleet.delta"),
     **_moved(

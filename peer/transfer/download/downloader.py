@@ -58,7 +58,6 @@ from peer.transfer.download.task import IdleConnection
 from peer.transfer.download.time_limits import MORE_TIME
 from peer.transfer.protocol import messages
 from peer.transfer.protocol.tls import PeerTls
-from peer.transfer.swarm.brain import Swarm
 from peer.transfer.swarm.crossing import Crossing
 from peer.transfer.swarm.held import HeldPieces
 from peer.transfer.swarm.need import PIECES_PER_PEER
@@ -67,6 +66,7 @@ from peer.transfer.swarm.peer_selection import (
     UcbSelection,
     layered,
 )
+from peer.transfer.swarm.scheduler import Swarm
 from peer.transfer.swarm.zone_order import NO_SELECTION, selection_of
 from tracker_raft.errors import BadRequest, Busy, P2PError, Unavailable
 from tracker_raft.protocol import failure_phrases

@@ -15,11 +15,11 @@ from typing import Any, NamedTuple
 from peer.transfer.download.connection import DownloadConnection
 from peer.transfer.download.neighbours import Neighbours
 from peer.transfer.download.pool import PeerPool, Target
-from peer.transfer.swarm.brain import Swarm
 from peer.transfer.swarm.known_peers import KnownPeer, KnownPeers
 from peer.transfer.swarm.peer_selection import Candidate, PeerSelection
 from peer.transfer.swarm.places import FEW_PEERS, Load, Places, split
 from peer.transfer.swarm.reach import Dials
+from peer.transfer.swarm.scheduler import Swarm
 from peer.transfer.swarm.zone_order import ZoneOrder
 from tracker_raft.protocol.commands import INVITED_MAX, PeerRecord
 

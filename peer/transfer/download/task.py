@@ -11,7 +11,7 @@ from peer.files.store import PieceFiles
 from peer.support.throttle import Throttle
 from peer.transfer.download.pool import PeerPool
 from peer.transfer.protocol.tls import PeerTls
-from peer.transfer.swarm.brain import Swarm
+from peer.transfer.swarm.scheduler import Swarm
 from tracker_raft.errors import P2PError
 from tracker_raft.protocol.commands import PeerRecord
 

@@ -1,4 +1,5 @@
-"""The decisions of :class:`~peer.transfer.swarm.brain.Swarm` for one connection. Pure values."""
+"""The decisions of :class:`~peer.transfer.swarm.scheduler.Swarm` for one connection. Pure
+values."""
 
 from __future__ import annotations
 

@@ -39,7 +39,7 @@ from peer.transfer.protocol import messages
 from peer.transfer.protocol.channel import Channel
 from peer.transfer.protocol.connection import Lost
 from peer.transfer.protocol.messages import Answered, Cancel, GetPieces, Have, Hello, Pass
-from peer.transfer.swarm.brain import Swarm
+from peer.transfer.swarm.scheduler import Swarm
 from peer.transfer.upload import connection as upload
 from peer.transfer.upload import seeder as seeder_module
 from peer.transfer.upload.bans import BAN_S, BREACHES_MAX, SOURCES_MAX, WINDOW_S, Bans

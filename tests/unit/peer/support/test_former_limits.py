@@ -12,9 +12,9 @@ from peer import PeerLimits
 from peer.content.pieces import PieceMap
 from peer.limits import DEFAULT_TUNING
 from peer.support.former_limits import NAMES
-from peer.transfer.swarm.brain import Swarm
 from peer.transfer.swarm.decisions import RequestRun
 from peer.transfer.swarm.reach import back_off_s
+from peer.transfer.swarm.scheduler import Swarm
 from peer.transfer.upload.send_queue import SendQueue
 from peer.transfer.upload.slots import Slots
 

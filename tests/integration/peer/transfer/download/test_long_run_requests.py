@@ -6,7 +6,7 @@ import pytest
 from peer_world import PIECE, QUICK, world_in
 from tuning import tune
 
-from peer.transfer.swarm import brain
+from peer.transfer.swarm import scheduler
 from peer.transfer.upload.connection import UploadConnection
 
 
@@ -21,7 +21,7 @@ def test_runs_grow_unless_the_seeder_has_lowered_its_limit(tmp_path, limit, long
 
     with world_in(tmp_path) as world, pytest.MonkeyPatch.context() as patch:
         tune(patch, lengthens_runs=True)
-        patch.setattr(brain, "long_run_bytes", lambda *_: 32 * PIECE)  # at any speed
+        patch.setattr(scheduler, "long_run_bytes", lambda *_: 32 * PIECE)  # at any speed
         patch.setattr(UploadConnection, "_serve_run", counted)
         source = world.random_file(300.5)
         content = world.seed(source, limits=replace(QUICK, **limit))

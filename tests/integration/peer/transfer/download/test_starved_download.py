@@ -9,8 +9,8 @@ from waiting import LIMIT_S
 
 from peer.transfer.download.connections import DownloadConnections
 from peer.transfer.download.downloader import MANY_KNOWN, TICK_S
-from peer.transfer.swarm.brain import Swarm
 from peer.transfer.swarm.budget import Budget
+from peer.transfer.swarm.scheduler import Swarm
 from tracker_raft.protocol.commands import PeerRecord
 
 

@@ -10,7 +10,7 @@ from typing import Any
 from peer.content.pieces import PieceMap, Run
 from peer.transfer.download.connection import DownloadConnection, _Pending
 from peer.transfer.protocol import messages
-from peer.transfer.swarm.brain import Swarm
+from peer.transfer.swarm.scheduler import Swarm
 from tracker_raft.protocol import wire
 from tracker_raft.protocol.commands import PeerRecord
 

@@ -9,11 +9,11 @@ from peer.content.ranges import Ranges
 from peer.limits import PeerLimits
 from peer.transfer.download.peer_table import Outlook, PeerTable
 from peer.transfer.download.pool import PeerPool, Target
-from peer.transfer.swarm.brain import Swarm
 from peer.transfer.swarm.budget import ANSWER_S, CONNECT_S, HANDSHAKES_MIN
 from peer.transfer.swarm.lending import Loan, LoanState
 from peer.transfer.swarm.peer_selection import UcbSelection, layered
 from peer.transfer.swarm.places import FEW_PEERS
+from peer.transfer.swarm.scheduler import Swarm
 from tracker_raft.protocol.commands import PeerRecord
 
 

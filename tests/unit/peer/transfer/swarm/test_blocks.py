@@ -7,9 +7,9 @@ import pytest
 from peer.content.pieces import PieceMap, Run
 from peer.content.ranges import Ranges
 from peer.transfer.swarm.availability import Availability
-from peer.transfer.swarm.brain import LAG_S, Swarm
 from peer.transfer.swarm.held import PASS_S, HeldPieces
 from peer.transfer.swarm.picker import PickerPeer, block_pieces, pick
+from peer.transfer.swarm.scheduler import LAG_S, Swarm
 
 MIB = 1024 * 1024
 PIECE = MIB // 2

@@ -16,11 +16,6 @@ from peer.content.ranges import Ranges
 from peer.limits import DEFAULT_TUNING
 from peer.support.former_limits import resolve
 from peer.transfer.swarm import picker, rates
-from peer.transfer.swarm.brain import (
-    DELIVERING_S,
-    MUCH_FASTER,
-    Swarm,
-)
 from peer.transfer.swarm.decisions import (
     Disconnect,
     Done,
@@ -28,6 +23,11 @@ from peer.transfer.swarm.decisions import (
     RequestManifest,
     RequestRun,
     Wait,
+)
+from peer.transfer.swarm.scheduler import (
+    DELIVERING_S,
+    MUCH_FASTER,
+    Swarm,
 )
 from tracker_raft.errors import BadRequest
 

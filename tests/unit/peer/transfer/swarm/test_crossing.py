@@ -7,9 +7,9 @@ import pytest
 
 from peer.content.pieces import PieceMap
 from peer.content.ranges import Ranges
-from peer.transfer.swarm.brain import Swarm
 from peer.transfer.swarm.crossing import FIRST_SENDERS, Crossing, Mode, Situation
 from peer.transfer.swarm.decisions import RequestRun
+from peer.transfer.swarm.scheduler import Swarm
 
 MB, STEP_S = 10**6, 0.125
 

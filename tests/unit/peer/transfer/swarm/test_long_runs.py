@@ -5,7 +5,7 @@ import random
 import pytest
 
 from peer.content.pieces import PieceMap
-from peer.transfer.swarm.brain import Swarm
+from peer.transfer.swarm.scheduler import Swarm
 
 MIB = 1024 * 1024
 FAST, SLOW = 1000 * MIB, 20 * MIB

@@ -8,8 +8,8 @@ from bench.swarm_sim.scenario import MBIT, MIB, Kind, Scenario
 from bench.swarm_sim.world import simulate
 from peer.content.pieces import PieceMap
 from peer.content.ranges import Ranges
-from peer.transfer.swarm.brain import Swarm
 from peer.transfer.swarm.decisions import RequestRun, Wait
+from peer.transfer.swarm.scheduler import Swarm
 
 PIECE = MIB // 2
 
