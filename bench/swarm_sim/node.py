@@ -1,7 +1,7 @@
 """One peer of a simulated swarm: the real brain, contacts, choice and slots, and lines to others.
 
 What the shells of the product do (:mod:`peer.transfer.download.connections`,
-:mod:`peer.transfer.download.connection`, :mod:`peer.transfer.upload.connection`,
+:mod:`peer.transfer.download.pipeline`, :mod:`peer.transfer.upload.connection`,
 :mod:`peer.transfer.upload.announcements`) is done here on a virtual clock, as far as it decides
 what happens when. Left out: the manifest (everybody has it from the start), disks, the size of
 requests and news, wrong bytes, and connections that are left from an earlier download.
@@ -283,7 +283,7 @@ class Node:
 
     def look(self, pipe: Pipe[Node]) -> None:
         """Ask for what the brain decides; as
-        :meth:`peer.transfer.download.connection.DownloadConnection.transfer`."""
+        :meth:`peer.transfer.download.pipeline.DownloadConnection.transfer`."""
         brain, now_s = self.brain, self.world.now_s
         if brain is None or pipe.closed or not pipe.greeted:
             return

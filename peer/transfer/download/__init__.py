@@ -10,7 +10,8 @@ through a :class:`.interfaces.PieceSource` or a :class:`.downloader.FallbackSour
 
 * :mod:`.request` describes what a caller asks for.
 * :mod:`.downloader` runs one download. Read it first.
-* :mod:`.connections` starts and ends the connections, and :mod:`.connection` runs one of them.
+* :mod:`.connections` starts and ends the connections. :mod:`.connection` greets the peer of one,
+  and :mod:`.pipeline` requests and receives its pieces.
 * :mod:`.pool` keeps the connections that all downloads of one peer share.
 * :mod:`.outcome` says what the end of a connection shows about its peer.
 * :mod:`.peer_table` chooses the peers to dial, and :mod:`.peer_search` asks the trackers for more.

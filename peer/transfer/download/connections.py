@@ -14,9 +14,9 @@ from functools import partial
 from peer.limits import PeerLimits, Tuning
 from peer.support.counters import DownloadCounts
 from peer.tasks.scope import Closing
-from peer.transfer.download.connection import DownloadConnection
 from peer.transfer.download.outcome import Outcome
 from peer.transfer.download.peer_table import Entry, PeerTable
+from peer.transfer.download.pipeline import DownloadConnection
 from peer.transfer.download.pool import AddressInUse
 from peer.transfer.download.task import Task
 from peer.transfer.protocol.channel import Channel

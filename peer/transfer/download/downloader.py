@@ -5,7 +5,7 @@ There are three kinds of threads: that of the caller, which starts connections, 
 and reports progress; those of its scope, which talk to the trackers
 (:mod:`peer.transfer.download.peer_search`), copy equal pieces
 (:mod:`peer.transfer.download.equal_pieces`) and start writeback; and one for each connection
-(:mod:`peer.transfer.download.connection`). They share one lock, the condition ``changed``, for the
+(:mod:`peer.transfer.download.pipeline`). They share one lock, the condition ``changed``, for the
 swarm and the tables. Pieces are not handled under it.
 
 Every wait has a limit. A peer that sends too little is disconnected, retried with back-off, and

@@ -12,8 +12,8 @@ from dataclasses import replace
 from enum import Enum, auto
 from typing import Any, NamedTuple
 
-from peer.transfer.download.connection import DownloadConnection
 from peer.transfer.download.neighbours import Neighbours
+from peer.transfer.download.pipeline import DownloadConnection
 from peer.transfer.download.pool import PeerPool, Target
 from peer.transfer.swarm.known_peers import KnownPeer, KnownPeers
 from peer.transfer.swarm.peer_selection import Candidate, PeerSelection

@@ -9,8 +9,8 @@ A *run* is a row of consecutive pieces, which one request asks for. A request is
 request from other peers what one peer cannot send now. An idle peer *steals* pieces that another
 peer would deliver late, and in the *endgame* it requests the last pieces a second time.
 
-* :mod:`.scheduler` holds the state of one download and lists the rules. Read it first.
-* :mod:`.decisions` defines what the brain returns.
+* :mod:`.scheduler` decides the requests of one download, and lists the rules. Read it first.
+* :mod:`.state` records what it decides by, and :mod:`.decisions` defines what it returns.
 * :mod:`.picker` chooses the next pieces, and :mod:`.availability` counts the peers that have each.
 * :mod:`.held` delays announcements until a block is complete.
 * :mod:`.requests` records what each peer was asked for, and :mod:`.rates` measures its speed.

@@ -24,8 +24,8 @@ from peer.fleet.agent.bound import BoundNames
 from peer.gateways import lookups
 from peer.gateways.http.bound import BoundFiles
 from peer.reading import pieces
-from peer.transfer.download.connection import DownloadConnection
 from peer.transfer.download.downloader import Download
+from peer.transfer.download.pipeline import DownloadConnection
 from tracker_raft.errors import Forbidden, NoTracker
 
 DATA = random.Random(5).randbytes(3_000_000)

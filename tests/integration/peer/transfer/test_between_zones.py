@@ -15,7 +15,7 @@ from waiting import LIMIT_S, wait_until
 from peer import Peer, PeerLimits
 from peer.node import fetcher_of
 from peer.transfer.download import downloader
-from peer.transfer.download.connection import DownloadConnection
+from peer.transfer.download.pipeline import DownloadConnection
 from peer.transfer.swarm import budget
 from tracker_raft.protocol.commands import Peers
 

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 from typing import Any
 
 from peer.content.pieces import PieceMap, Run
-from peer.transfer.download.connection import DownloadConnection, _Pending
+from peer.transfer.download.pipeline import DownloadConnection, _Pending
 from peer.transfer.protocol import messages
 from peer.transfer.swarm.scheduler import Swarm
 from tracker_raft.protocol import wire
