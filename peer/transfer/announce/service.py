@@ -29,7 +29,7 @@ from peer.transfer.announce.lease import PeerLease
 from peer.transfer.announce.place import ListenAddress, local_address
 from peer.transfer.announce.some_files import SomeFiles
 from peer.transfer.announce.tracker_location import TrackerLocation
-from peer.transfer.delta.sending import FindBase
+from peer.transfer.delta.base import FindBase
 from peer.transfer.protocol.tls import PeerTls
 from peer.transfer.upload.seeder import Seeder
 from tracker_raft.config import Address, is_loopback

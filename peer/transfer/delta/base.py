@@ -117,3 +117,7 @@ def _files_below(top: str) -> Iterator[tuple[str, SourceFile]]:
             continue
         if stat.S_ISREG(status.st_mode):
             yield place[len(top) + 1 :], SourceFile(place, status.st_size, status.st_mtime_ns)
+
+
+FindBase = Callable[[bytes], Base | None]
+"""Looks for a base by its content id."""

@@ -26,7 +26,7 @@ from weakref import WeakValueDictionary
 from peer.content.pieces import Span
 from peer.files.shared_files import Content
 from peer.tasks import Pool, Scope
-from peer.transfer.delta.base import Base
+from peer.transfer.delta.base import Base, FindBase
 from peer.transfer.delta.buffers import Buffers
 from peer.transfer.delta.outline import average_bytes, encode_outline
 from peer.transfer.delta.parts import (
@@ -52,8 +52,6 @@ IN_STEP: Final = 1 / 12
 """The size of an XOR patch, as a fraction of its data, above which a Zstandard patch is tried too.
 Some of the bytes may then have shifted."""
 
-FindBase = Callable[[bytes], Base | None]
-
 
 class DeltaSender:
     """Makes and caches the outlines and patches that one seeder sends.
@@ -61,6 +59,8 @@ class DeltaSender:
     ``finders`` look for a base by content id, in this order. ``scope`` owns the threads that work
     ahead, and without it none do. Any thread may use it.
     """
+
+    workers: Final = WORKERS
 
     def __init__(self, *finders: FindBase, scope: Scope | None = None) -> None:
         self.lent: dict[bytes, Base] = {}

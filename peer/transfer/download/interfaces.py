@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
 
 from peer.content.manifest import Manifest
 from peer.content.ranges import Ranges
 from peer.files.shared_files import Content
 from peer.files.store import PieceFiles
-from peer.transfer.delta.sending import DeltaSender
 from peer.transfer.protocol.channel import Channel
 from tracker_raft.protocol.commands import PeerRecord
 from tracker_raft.support.structs import dataclass
+
+if TYPE_CHECKING:
+    from peer.transfer.delta.sending import DeltaSender
 
 FindPeers = Callable[[], Iterable[PeerRecord]]
 """A function that asks the trackers for peers. If it raises :class:`~tracker_raft.errors.P2PError`,

@@ -6,11 +6,11 @@ import contextlib
 import math
 import threading
 from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING
 
 from peer.content.ranges import Ranges
 from peer.files.store import PieceFiles
 from peer.tasks import Cancel, Scope, interrupted_by
-from peer.transfer.delta.sending import DeltaSender
 from peer.transfer.download.interfaces import Announcer, PieceServer
 from peer.transfer.download.inviting import Inviter
 from peer.transfer.download.pool import PeerPool
@@ -18,6 +18,9 @@ from peer.transfer.protocol.channel import Channel
 from tracker_raft.errors import P2PError
 from tracker_raft.protocol.commands import PeerRecord
 from tracker_raft.support.system import real_time as time
+
+if TYPE_CHECKING:
+    from peer.transfer.delta.sending import DeltaSender
 
 ANNOUNCING_S = 2.0
 """The longest that an ending download waits for an announcement in progress, which could otherwise

@@ -21,7 +21,6 @@ from peer.limits import DELTA_BYTES_MAX, PEER_PROTOCOL_VERSION, RUN_BYTES_MAX
 from peer.support.boundary import BOUNDARY
 from peer.transfer.delta.base import Base
 from peer.transfer.delta.parts import decode_parts
-from peer.transfer.delta.sending import WORKERS
 from peer.transfer.protocol import messages
 from peer.transfer.protocol.channel import Channel
 from peer.transfer.protocol.messages import (
@@ -607,6 +606,7 @@ class UploadConnection:
         """Return the upcoming pieces to prepare in the background, each with its encoded parts.
         They come from the rest of ``request``, and from queued requests of the same kind."""
         found: list[tuple[Span, bytes]] = []
+        workers = self._host.deltas.workers
         for one in (request, *(waiting for _, waiting in self._queue)):
             if not isinstance(one, GetOutline | GetDelta) or one.content != request.content:
                 continue
@@ -616,9 +616,9 @@ class UploadConnection:
                 elif isinstance(one, GetDelta) and isinstance(request, GetDelta):
                     spans = self._spans(content, one)
                     found += zip(spans, one.parts, strict=True) if one.base == request.base else ()
-            if len(found) > WORKERS:
+            if len(found) > workers:
                 break
-        return found[1 : WORKERS + 1]
+        return found[1 : workers + 1]
 
     def _base_of(self, named: bytes) -> Base | None:
         if named and (self._base is None or self._base[0] != named):

@@ -4,15 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import AbstractContextManager
-from typing import Protocol, TypeVar
+from typing import TYPE_CHECKING, Protocol, TypeVar
 
 from peer.limits import PeerLimits
 from peer.support.throttle import Throttle
-from peer.transfer.delta.sending import DeltaSender
 from peer.transfer.protocol.channel import Channel
 from peer.transfer.protocol.tls import PeerTls
 from peer.transfer.upload.announcements import Announcements
 from peer.transfer.upload.borrowers import Borrowers
+
+if TYPE_CHECKING:
+    from peer.transfer.delta.sending import DeltaSender
 
 Connection = TypeVar("Connection", contravariant=True)
 """The type of the connections that an :class:`UploadHost` serves."""

@@ -35,7 +35,7 @@ import threading
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from functools import partial
-from typing import cast
+from typing import TYPE_CHECKING, cast
 
 from peer.content.pieces import Run
 from peer.content.ranges import Ranges
@@ -44,8 +44,7 @@ from peer.limits import PeerLimits
 from peer.support.boundary import BOUNDARY
 from peer.support.throttle import Throttle
 from peer.tasks import Scope
-from peer.transfer.delta.base import Base
-from peer.transfer.delta.sending import DeltaSender, FindBase
+from peer.transfer.delta.base import Base, FindBase
 from peer.transfer.protocol.channel import Channel, close, in_the_clear, shut
 from peer.transfer.protocol.connection import tune
 from peer.transfer.protocol.tls import PeerTls
@@ -71,6 +70,9 @@ from tracker_raft.support.net.tcp import GONE
 from tracker_raft.support.system import descriptors, forks
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system.syscalls import Waker
+
+if TYPE_CHECKING:
+    from peer.transfer.delta.sending import DeltaSender
 
 ACCEPT_PAUSE_MIN_S, ACCEPT_PAUSE_MAX_S = 0.05, 1.0
 """The first and the longest pause after ``accept`` failed for lack of descriptors or memory. The
@@ -160,7 +162,8 @@ class Seeder:
         self._accept_failures, self._log_at_s, self._announce_at_s = 0, 0.0, 0.0
         self._scope = Scope() if scope is None else scope.child()
         self._waker: Waker | None = None
-        self.deltas = DeltaSender(self._served_base, other_bases, scope=self._scope)
+        self._other_bases = other_bases
+        self._deltas: DeltaSender | None = None
         try:
             self._waker = Waker()
             self._announcer = self._scope.every("seeder-announce", self._announce, first_s=None)
@@ -205,6 +208,18 @@ class Seeder:
     def is_shared(self, content: bytes) -> bool:
         """Return whether ``content`` is among the complete contents, regardless of :meth:`add`."""
         return self.announcements.is_shared(content)
+
+    @property
+    def deltas(self) -> DeltaSender:
+        """The maker of this seeder's deltas. Most seeders send none, so its first use builds it."""
+        if self._deltas is not None:
+            return self._deltas
+        from peer.transfer.delta.sending import DeltaSender
+
+        made = DeltaSender(self._served_base, self._other_bases, scope=self._scope)
+        with self._lock:
+            self._deltas = self._deltas or made
+            return self._deltas
 
     def _served_base(self, content: bytes) -> Base | None:
         try:
