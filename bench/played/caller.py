@@ -19,10 +19,10 @@ from tracker_raft.client.transport.connections import Lane
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.transport.dial import ConnectionLost
 from tracker_raft.client.transport.pacing import Pacing
-from tracker_raft.client.transport.patience import Limits, Patience
 from tracker_raft.client.transport.request_session import RequestSession
 from tracker_raft.client.transport.requester import LAST_ATTEMPT_S, REST_JITTER, SECRET_BYTES
 from tracker_raft.client.transport.rotation import Choice, Rotation
+from tracker_raft.client.transport.timeouts import Limits, Patience
 from tracker_raft.client.transport.traffic import Traffic
 from tracker_raft.config import Address, MachineLimits
 from tracker_raft.errors import OutcomeUnknown, SessionExpired, Unavailable, from_wire

@@ -125,6 +125,7 @@ SUCCESSORS: Final = {
     "tracker_raft.admin.shared_layers": "tracker_raft.origins.shared_layers",
     "tracker_raft.client.agent_replies": "tracker_raft.fleet.client.results",
     "tracker_raft.client.calls.omitted": "tracker_raft.client.calls.arguments",
+    "tracker_raft.client.transport.patience": "tracker_raft.client.transport.timeouts",
     "tracker_raft.client.calls.origins": "tracker_raft.origins.client",
     "tracker_raft.client.calls.waiting": "tracker_raft.fleet.client.waiting",
     "tracker_raft.machine.handlers.origins": "tracker_raft.origins.machine.handlers",

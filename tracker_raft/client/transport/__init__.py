@@ -5,7 +5,7 @@
   ends its waits early.
 * :mod:`.request_session` numbers the writes.
 * :mod:`.rotation` selects the next tracker, :mod:`.breaker` avoids those that have failed, and
-  :mod:`.patience` decides how long an attempt waits.
+  :mod:`.timeouts` decides how long an attempt waits.
 * :mod:`.pacing` slows background loops down during an outage.
 * :mod:`.dial` opens connections, and :mod:`.connections` keeps those that the client needs.
 * :mod:`.clocks` reads a tracker's clock when the dates of a certificate are refused.

@@ -12,7 +12,7 @@ Steps of a call
    =====================================  ===================================================
    no connection, or lost before sending  not run; next tracker; counts for the breaker
    silence (even to a ping, or for        may have run; next tracker; counts for the breaker
-   the time in ``patience.py``), or
+   the time in ``timeouts.py``), or
    lost after sending
    the hello came too late                not run; next tracker
    a used connection found closed         retried at once on a new one; does not count
@@ -64,10 +64,10 @@ from tracker_raft.client.transport.dial import ConnectionLost, TlsClient
 from tracker_raft.client.transport.known_trackers import KnownTrackers
 from tracker_raft.client.transport.outages import are_reported
 from tracker_raft.client.transport.pacing import Pacing
-from tracker_raft.client.transport.patience import Limits, Patience, starved_pause_s
 from tracker_raft.client.transport.request_session import RequestSession
 from tracker_raft.client.transport.rotation import Choice, Rotation
 from tracker_raft.client.transport.spans import traced
+from tracker_raft.client.transport.timeouts import Limits, Patience, starved_pause_s
 from tracker_raft.client.transport.traffic import Traffic
 from tracker_raft.config import Address, ClientConfig, MachineLimits
 from tracker_raft.errors import (

@@ -128,7 +128,7 @@ def test_a_writer_gives_a_dead_address_under_half_a_second() -> None:
             return connect(targets, 0.01, *more)
 
         stack.enter_context(patch.object(dialling, "connect_first", timed))
-        stack.enter_context(patch("tracker_raft.client.transport.patience.ACCEPT_AGE_SHARE", 0.0))
+        stack.enter_context(patch("tracker_raft.client.transport.timeouts.ACCEPT_AGE_SHARE", 0.0))
         config = ClientConfig(deadline_s=60.0)
         tracker = stack.enter_context(client(*dead, live, config=config))
         publish(tracker)

@@ -11,8 +11,8 @@ from tracker_raft.client.transport.dial import ConnectionLost
 from tracker_raft.client.transport.liveness import Vigil
 from tracker_raft.client.transport.outages import reporting_outages
 from tracker_raft.client.transport.pacing import FORGOTTEN_S, Pacing
-from tracker_raft.client.transport.patience import Patience
 from tracker_raft.client.transport.requester import Requester
+from tracker_raft.client.transport.timeouts import Patience
 from tracker_raft.config import Address, ClientConfig
 from tracker_raft.errors import Busy, NoLeader, NoTracker
 from tracker_raft.protocol import commands

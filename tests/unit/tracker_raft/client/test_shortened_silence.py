@@ -4,7 +4,7 @@ import pytest
 
 from tracker_raft.client.transport.call import Call
 from tracker_raft.client.transport.deadline import Deadline
-from tracker_raft.client.transport.patience import Patience
+from tracker_raft.client.transport.timeouts import Patience
 from tracker_raft.config import Address, ClientConfig
 from tracker_raft.protocol.commands import Ping
 
