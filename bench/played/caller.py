@@ -15,14 +15,14 @@ from bench.played.tally import World
 from tracker_raft.client.transport.breaker import JitteredBackoff
 from tracker_raft.client.transport.call import Call
 from tracker_raft.client.transport.connection import Clogged, Recalled
-from tracker_raft.client.transport.connections import Lane
+from tracker_raft.client.transport.connections import ConnectionKey
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.transport.dial import ConnectionLost
 from tracker_raft.client.transport.pacing import Pacing
 from tracker_raft.client.transport.request_session import RequestSession
 from tracker_raft.client.transport.requester import LAST_ATTEMPT_S, REST_JITTER, SECRET_BYTES
 from tracker_raft.client.transport.rotation import Choice, Rotation
-from tracker_raft.client.transport.timeouts import Limits, Patience
+from tracker_raft.client.transport.timeouts import TimeoutPolicy, Timeouts
 from tracker_raft.client.transport.traffic import Traffic
 from tracker_raft.config import Address, MachineLimits
 from tracker_raft.errors import OutcomeUnknown, SessionExpired, Unavailable, from_wire
@@ -41,7 +41,7 @@ class Caller:
     def __init__(self, world: World, source: str, context: ssl.SSLContext) -> None:
         self._world, self._now_s, self._config = world, world.loop.now_s, world.config
         self._rotation = rotation = Rotation(world.trackers, world.config, world.draws)
-        self._patience, self.pacing = Patience(world.config), Pacing(world.draws)
+        self._policy, self.pacing = TimeoutPolicy(world.config), Pacing(world.draws)
         self._links = Links(world, source, context, lambda: rotation.in_use)
         self._session: RequestSession | None = None
         self._seen = 0
@@ -109,7 +109,7 @@ class Caller:
         """Sleep while no tracker may be dialled. A real host's loops fail without a packet
         meanwhile, which thousands of hosts could not do on one core."""
         addresses = self._world.trackers
-        if not any(self._links.find(Lane(one)) for one in addresses):
+        if not any(self._links.find(ConnectionKey(one)) for one in addresses):
             left_s = min(map(self.pacing.held_until_s, addresses)) - self._now_s()
             if left_s > 0:
                 await self._world.loop.sleep(left_s)
@@ -122,7 +122,7 @@ class Caller:
                 break
             tried.append(address := choice.address)
             is_held = call.is_background and self.pacing.held(address, self._now_s())
-            if is_held and self._links.find(Lane(address)) is None:
+            if is_held and self._links.find(ConnectionKey(address)) is None:
                 rotation.abandoned(choice)
                 continue
             answer = await self._exchange(address, call)
@@ -143,71 +143,73 @@ class Caller:
 
     async def _exchange(self, address: Address, call: Call) -> Outcome:
         call.attempts += 1
-        is_only, traffic, lane = len(self._world.trackers) == 1, call.traffic, Lane(address)
-        limits = self._patience.limits(call, address, self._now_s(), is_only=is_only)
-        main = self._links.find(lane)
+        is_only, traffic, key = len(self._world.trackers) == 1, call.traffic, ConnectionKey(address)
+        timeouts = self._policy.timeouts(call, address, self._now_s(), is_only=is_only)
+        main = self._links.find(key)
         avoids_main = main is not None and traffic.is_small and main.is_clogged()
         if not avoids_main:
             if main is None or main.is_doubted:
-                if isinstance(opened := await self._open(lane, call, limits), ConnectionLost):
+                if isinstance(opened := await self._open(key, call, timeouts), ConnectionLost):
                     return opened
                 main = opened
-            answer = await self._request(main, address, call, limits, traffic)
+            answer = await self._request(main, address, call, timeouts, traffic)
             avoids_main = isinstance(answer, Clogged)
             if not (isinstance(answer, ConnectionLost) and (answer.stale or avoids_main)):
                 return answer
-        link = await self._open(Lane(address, is_side=avoids_main), call, limits)
+        link = await self._open(ConnectionKey(address, is_side=avoids_main), call, timeouts)
         if avoids_main and isinstance(link, ConnectionLost):
-            link = await self._open(lane, call, limits)
+            link = await self._open(key, call, timeouts)
         if isinstance(link, ConnectionLost):
             return link
         traffic = Traffic.SMALL if traffic is Traffic.LEASE else traffic
-        return await self._request(link, address, call, limits, traffic)
+        return await self._request(link, address, call, timeouts, traffic)
 
-    async def _open(self, lane: Lane, call: Call, limits: Limits) -> Link | ConnectionLost:
-        """Return the connection of ``lane``. Dial if there is none, or if it is doubted and its
+    async def _open(
+        self, key: ConnectionKey, call: Call, timeouts: Timeouts
+    ) -> Link | ConnectionLost:
+        """Return the connection of ``key``. Dial if there is none, or if it is doubted and its
         tracker is not known to be overloaded."""
-        waiting = call.deadline.within(min(limits.dial_s, limits.handshake_s))
-        while (link := self._links.find(lane)) is not None:
+        waiting = call.deadline.within(min(timeouts.dial_s, timeouts.handshake_s))
+        while (link := self._links.find(key)) is not None:
             if not link.is_doubted:
                 return link
-            if not self._patience.is_overloaded(lane.address, self._now_s()):
+            if not self._policy.is_overloaded(key.address, self._now_s()):
                 break
             if waiting.over:
                 call.silences += 1
                 return ConnectionLost("was silent, and still owes a reply", silent=True)
-            await self._world.loop.sleep(min(limits.silence_s / 4, waiting.left_s()))
-        opened = await self._links.connect(lane, waiting)
+            await self._world.loop.sleep(min(timeouts.silence_s / 4, waiting.left_s()))
+        opened = await self._links.connect(key, waiting)
         if isinstance(opened, ConnectionLost):
-            self.pacing.dial_failed(lane.address, str(opened), self._now_s())
+            self.pacing.dial_failed(key.address, str(opened), self._now_s())
             if opened.silent:
-                self._patience.note_missed_handshake(lane.address, self._now_s())
+                self._policy.note_missed_handshake(key.address, self._now_s())
                 call.silences += 1
-                call.slow_dials += limits.dial_s <= limits.handshake_s
+                call.slow_dials += timeouts.dial_s <= timeouts.handshake_s
         return opened
 
     async def _request(
-        self, link: Link, address: Address, call: Call, limits: Limits, traffic: Traffic
+        self, link: Link, address: Address, call: Call, timeouts: Timeouts, traffic: Traffic
     ) -> Outcome:
-        waiting, is_poll = call.deadline.within(limits.reply_s), traffic.is_poll
+        waiting, is_poll = call.deadline.within(timeouts.reply_s), traffic.is_poll
         if is_poll:
             self._rotation.waits_at(address)
-        message = call.envelope(self._seen, waiting.within(limits.attempt_s))
+        message = call.envelope(self._seen, waiting.within(timeouts.attempt_s))
         if (session := call.session) is not None and link.shown is not session:
             message["secret"] = session.secret
         is_patient, begun_s = call.is_background or is_poll, self._now_s()
-        answer = await link.ask(message, waiting.left_s(), limits.silence_s, traffic, is_patient)
+        answer = await link.ask(message, waiting.left_s(), timeouts.silence_s, traffic, is_patient)
         if isinstance(answer, ConnectionLost):
             call.silences += answer.silent
             call.overruns[address] += waiting.over
             if answer.silent or waiting.over:
                 now_s = self._now_s()
-                self._patience.note_unanswered(call, address, now_s, is_silent=link.is_doubted)
+                self._policy.note_unanswered(call, address, now_s, is_silent=link.is_doubted)
             return answer
         now_s, ok = self._now_s(), "error" not in answer
-        self._patience.note_reply(call, address, limits, now_s - begun_s, now_s, ok=ok)
+        self._policy.note_reply(call, address, timeouts, now_s - begun_s, now_s, ok=ok)
         if link.lag_s:
-            self._patience.note_lag(link.lag_s, self._now_s())
+            self._policy.note_lag(link.lag_s, self._now_s())
             link.lag_s = 0.0
         if "at" in answer:
             self._seen = max(self._seen, answer["at"][0])
@@ -231,7 +233,7 @@ class Caller:
         call.note_declined(choice.address, error)
         rest_s = min(error.retry_after_s or 0.0, self._config.breaker_open_max_s)
         rest_s *= 1 + self._world.draws.random() * REST_JITTER
-        if answer["id"] != 0 and self._patience.waits_out(call, error, rest_s):
+        if answer["id"] != 0 and self._policy.waits_out(call, error, rest_s):
             self._rotation.answered(choice)
         else:
             self._rotation.declined(choice, self._now_s() + rest_s)
@@ -240,4 +242,4 @@ class Caller:
     def _served(self, choice: Choice) -> None:
         self._rotation.answered(choice)
         self.pacing.served()
-        self._patience.note_served()
+        self._policy.note_served()

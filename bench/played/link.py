@@ -17,7 +17,7 @@ from bench.played.loop import Alarm, Wait
 from bench.played.tally import World
 from tracker_raft.client.transport.connection import HELLO, Clogged, Recalled
 from tracker_raft.client.transport.dial import ConnectionLost
-from tracker_raft.client.transport.liveness import Vigil
+from tracker_raft.client.transport.liveness import PingTimer
 from tracker_raft.client.transport.stream import RECEIVE_BYTES
 from tracker_raft.client.transport.traffic import CLOGGED_S, Traffic
 from tracker_raft.config import Address
@@ -29,7 +29,7 @@ RECORD_BYTES = 16 * 1024
 
 class _Asked(NamedTuple):
     wait: Wait[Outcome]
-    vigil: Vigil
+    timer: PingTimer
     until_s: float
     traffic: Traffic
     is_patient: bool
@@ -102,8 +102,8 @@ class Link:
             wait.end(ConnectionLost("closed the connection", stale=True))
             return wait
         now_s = self.used_s = self._loop.now_s()
-        vigil = Vigil(now_s, silence_s, is_steady=traffic is Traffic.STEADY)
-        asked = _Asked(wait, vigil, now_s + reply_s, traffic, is_patient)
+        timer = PingTimer(now_s, silence_s, is_steady=traffic is Traffic.STEADY)
+        asked = _Asked(wait, timer, now_s + reply_s, traffic, is_patient)
         self._asked[number := self._send(message)] = asked
         if traffic is Traffic.BULKY:
             self._bulky[number] = now_s
@@ -277,7 +277,7 @@ class Link:
 
     def _look_after(self, number: int, asked: _Asked, now_s: float) -> None:
         if asked.until_s <= now_s:
-            self.is_doubted |= self._heard_s is None or self._heard_s <= asked.vigil.sent_s
+            self.is_doubted |= self._heard_s is None or self._heard_s <= asked.timer.sent_s
             self._fail([number], ConnectionLost("was silent", sent=True))
         elif asked.traffic is Traffic.LEASE and self.is_clogged():
             self._fail([number], Clogged("was busy with other replies", sent=True))
@@ -289,13 +289,13 @@ class Link:
             self._fail(ended, ConnectionLost("answered no ping", sent=True, silent=True))
         else:
             self._pinged_s = now_s
-            asked.vigil.pinged(now_s)
+            asked.timer.pinged(now_s)
             self._send({"op": "ping"})
 
     def _silent_until_s(self, asked: _Asked) -> float:
         if self._pinged_s:
-            return asked.vigil.dead_at_s(self._heard_s, self._pinged_s)
-        return asked.vigil.ping_at_s(self._heard_s)
+            return asked.timer.dead_at_s(self._heard_s, self._pinged_s)
+        return asked.timer.ping_at_s(self._heard_s)
 
     def _due_s(self, asked: _Asked, now_s: float) -> float:
         due_s = min(asked.until_s, self._silent_until_s(asked))

@@ -33,7 +33,7 @@ from typing import Final
 
 from tracker_raft.client.transport.deadline import Clock, Deadline
 from tracker_raft.client.transport.dial import ConnectionLost, broken
-from tracker_raft.client.transport.liveness import Vigil
+from tracker_raft.client.transport.liveness import PingTimer
 from tracker_raft.client.transport.stream import RECEIVE_BYTES, Stream
 from tracker_raft.client.transport.traffic import BULKY_BYTES, CLOGGED_S, Traffic
 from tracker_raft.config import ELECTION_TIMEOUT_MIN_S, PROTOCOL_VERSION, Address
@@ -87,11 +87,13 @@ class _Request:
 
     __slots__ = (
         *("end", "gate", "is_in_main", "is_patient", "is_reuse"),
-        *("number", "outcome", "traffic", "vigil"),
+        *("number", "outcome", "traffic", "timer"),
     )
 
-    def __init__(self, traffic: Traffic, vigil: Vigil, is_patient: bool, is_reuse: bool) -> None:
-        self.traffic, self.vigil = traffic, vigil
+    def __init__(
+        self, traffic: Traffic, timer: PingTimer, is_patient: bool, is_reuse: bool
+    ) -> None:
+        self.traffic, self.timer = traffic, timer
         self.is_patient, self.is_reuse = is_patient, is_reuse
         self.is_in_main = threading.get_ident() == threading.main_thread().ident
         self.number = 0
@@ -179,8 +181,8 @@ class TrackerConnection:
         :class:`~tracker_raft.errors.TooLarge` before sending anything.
         """
         silence_s = max(silence_s, ROUND_TRIPS * self._round_trip_s)
-        vigil = Vigil(self._clock(), silence_s, is_steady=traffic is Traffic.STEADY)
-        request = _Request(traffic, vigil, is_patient, self.replies > 0)
+        timer = PingTimer(self._clock(), silence_s, is_steady=traffic is Traffic.STEADY)
+        request = _Request(traffic, timer, is_patient, self.replies > 0)
         try:
             self._enter(request, message)
             self._flush()
@@ -229,12 +231,12 @@ class TrackerConnection:
             return True
         with self._lock:
             for one in self._waiting.values():  # the oldest come first
-                if one.vigil.sent_s > before_s:
+                if one.timer.sent_s > before_s:
                     break
                 if one.traffic is Traffic.BULKY:
                     return True
             return bool(self._left) and any(
-                one.traffic is Traffic.BULKY and one.vigil.sent_s <= before_s
+                one.traffic is Traffic.BULKY and one.timer.sent_s <= before_s
                 for one in self._left.values()
             )
 
@@ -325,19 +327,19 @@ class TrackerConnection:
         self, request: _Request, deadline: Deadline, whole: Deadline | None, asked_s: float
     ) -> tuple[float, Callable[[], None]]:
         """Return how long ``request`` may wait, and what it does if nothing has happened then."""
-        now_s, vigil, heard_s, reader = self._clock(), request.vigil, self._heard_s, self._reader
+        now_s, timer, heard_s, reader = self._clock(), request.timer, self._heard_s, self._reader
         step: tuple[float, Callable[[], None]]
         if self._decoder.begun and heard_s is not None and whole is not None and not whole.over:
             # The answer to a ping would wait behind the frame that is on its way.
-            gap_s = heard_s + max(PATIENCE_S, 2 * vigil.silence_s) - now_s
+            gap_s = heard_s + max(PATIENCE_S, 2 * timer.silence_s) - now_s
             act = partial(self._give_up, request, "fell silent during its reply")
             step = (gap_s, act) if gap_s < whole.left_s() else (whole.left_s(), lambda: None)
         else:
             step = deadline.left_s(), partial(self._overrun, request, asked_s)
             if (pinged_s := self._pinged_s) is None:
-                due_s, act = vigil.ping_at_s(heard_s), partial(self._ping, request)
+                due_s, act = timer.ping_at_s(heard_s), partial(self._ping, request)
             else:
-                due_s, act = vigil.dead_at_s(heard_s, pinged_s), partial(self._give_up, request)
+                due_s, act = timer.dead_at_s(heard_s, pinged_s), partial(self._give_up, request)
             is_looked_after = (
                 reader is not None
                 and reader is not request
@@ -346,7 +348,7 @@ class TrackerConnection:
             if due_s - now_s < step[0] - INSTANT_S and not is_looked_after:
                 step = due_s - now_s, act
         if request.traffic is Traffic.LEASE and step[0] > INSTANT_S:
-            look_s = vigil.sent_s + CLOGGED_S - now_s
+            look_s = timer.sent_s + CLOGGED_S - now_s
             if look_s <= 0 and self.is_clogged():
                 self._settle(request, Clogged("was busy with other replies to this client"))
             elif (look_s := look_s if look_s > INSTANT_S else CLOGGED_S) < step[0]:
@@ -358,13 +360,13 @@ class TrackerConnection:
             if self._pinged_s is not None:
                 return
             self._pinged_s = self._clock()
-            request.vigil.pinged(self._pinged_s)
+            request.timer.pinged(self._pinged_s)
             ping = {"id": self._free_id(), "op": "ping"}
             self._stream.queue(wire.encode(ping, RECEIVE_BYTES))
         self._flush()
 
     def _overrun(self, request: _Request, asked_s: float) -> None:
-        if self._heard_s is None or self._heard_s <= request.vigil.sent_s:
+        if self._heard_s is None or self._heard_s <= request.timer.sent_s:
             self.is_doubted = True
         is_sent = self._stream.offered >= request.end
         what = f"was silent for {asked_s:.3g} s" if is_sent else "took no request in time"
@@ -372,7 +374,7 @@ class TrackerConnection:
 
     def _give_up(self, request: _Request, what: str = "") -> None:
         """End ``request`` and the patient ones, because the tracker is silent."""
-        for_s = self._clock() - request.vigil.sent_s
+        for_s = self._clock() - request.timer.sent_s
         what = what or f"was silent for {for_s:.3g} s and answered no ping"
         with self._lock:
             self.is_doubted = True

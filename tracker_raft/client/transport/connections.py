@@ -30,8 +30,8 @@ SURPLUS_S: Final = 5.0
 CLOSED: Final = "was not tried: this client was closed"
 
 
-class Lane(NamedTuple):
-    """The place of one connection."""
+class ConnectionKey(NamedTuple):
+    """Identifies one connection of a client: the main or the side one to a tracker."""
 
     address: Address
     is_side: bool = False
@@ -64,22 +64,22 @@ class Connections:
         self._clock = clock
         self._tls = tls
         self._lock = threading.RLock()
-        self._open: dict[Lane, TrackerConnection] = {}
+        self._open: dict[ConnectionKey, TrackerConnection] = {}
         self._retired: list[TrackerConnection] = []
         """The replaced connections on which callers may still wait."""
-        self._dials: dict[Lane, _Dial] = {}
+        self._dials: dict[ConnectionKey, _Dial] = {}
         self._closed = False
 
-    def find(self, lane: Lane) -> TrackerConnection | None:
-        """Return the open connection of ``lane``, which may be doubted, or None."""
-        if (connection := self._open.get(lane)) is None:
+    def find(self, key: ConnectionKey) -> TrackerConnection | None:
+        """Return the open connection of ``key``, which may be doubted, or None."""
+        if (connection := self._open.get(key)) is None:
             return None
         connection.refresh()
         return connection if connection.usable else None
 
     def connect(
         self,
-        lane: Lane,
+        key: ConnectionKey,
         deadline: Deadline,
         handshake_s: float = math.inf,
         accept_s: float = math.inf,
@@ -91,11 +91,11 @@ class Connections:
             with self._lock:
                 if self._closed:
                     raise ConnectionLost(CLOSED)
-                found = self._open.get(lane)
+                found = self._open.get(key)
                 if found is not None and found.usable and not found.is_doubted:
                     return found
-                if (other := self._dials.get(lane)) is None:
-                    own = self._dials[lane] = _Dial()
+                if (other := self._dials.get(key)) is None:
+                    own = self._dials[key] = _Dial()
                     break
             interruption.sleep(waiting.left_s(), other.done)
             if not other.done.is_set():
@@ -110,20 +110,20 @@ class Connections:
                     dates=lost.dates,
                 )
         try:
-            return self._dial(lane, deadline, handshake_s, accept_s)
+            return self._dial(key, deadline, handshake_s, accept_s)
         except ConnectionLost as lost:
             if not (interruption.is_interrupted() or deadline.over):
                 own.failure = lost
             raise
         finally:
             with self._lock:
-                del self._dials[lane]
+                del self._dials[key]
             own.done.set()
 
     def _dial(
-        self, lane: Lane, deadline: Deadline, handshake_s: float, accept_s: float
+        self, key: ConnectionKey, deadline: Deadline, handshake_s: float, accept_s: float
     ) -> TrackerConnection:
-        address, most = lane.address, self._config.frame_bytes_max
+        address, most = key.address, self._config.frame_bytes_max
         sock, round_trip_s = dial(address, deadline, self._tls, handshake_s, accept_s)
         try:
             made = TrackerConnection(address, sock, most, self._on_hello, round_trip_s, self._clock)
@@ -135,18 +135,18 @@ class Connections:
             if self._closed:
                 made.close()
                 raise ConnectionLost(CLOSED)
-            self._retire(lane)
-            self._open[lane] = made
+            self._retire(key)
+            self._open[key] = made
         return made
 
     def settle(self) -> None:
         """Gather the long polls at the client's tracker, and close what is not needed. Call it
         after each reply."""
         if len(self._open) > 1 and (address := self._in_use()) is not None:
-            for lane, connection in self._open.copy().items():
-                if lane.address != address:
+            for key, connection in self._open.copy().items():
+                if key.address != address:
                     connection.recall()
-            if self.sweep() < math.inf and (main := self._open.get(Lane(address))):
+            if self.sweep() < math.inf and (main := self._open.get(ConnectionKey(address))):
                 main.nudge()
         elif not self._config.idle_connections_max:
             self.sweep()
@@ -158,13 +158,13 @@ class Connections:
             return due_s
         address, now_s = self._in_use(), self._clock()
         with self._lock:
-            for lane, connection in [*self._open.items()]:
-                is_needed = not lane.is_side and address in (None, lane.address)
+            for key, connection in [*self._open.items()]:
+                is_needed = not key.is_side and address in (None, key.address)
                 left_s = math.inf if is_needed else SURPLUS_S
                 if connection.is_idle:
-                    left_s = left_s + connection.used_s - now_s if kept > lane.is_side else 0.0
+                    left_s = left_s + connection.used_s - now_s if kept > key.is_side else 0.0
                 if left_s <= 0 or not connection.usable:
-                    self._retire(lane)
+                    self._retire(key)
                 else:
                     due_s = min(due_s, left_s)
         return due_s
@@ -172,12 +172,12 @@ class Connections:
     def forget(self, address: Address) -> None:
         """Close the idle connections to an endpoint."""
         with self._lock:
-            for lane, connection in [*self._open.items()]:
-                if lane.address == address and connection.is_idle:
-                    self._retire(lane)
+            for key, connection in [*self._open.items()]:
+                if key.address == address and connection.is_idle:
+                    self._retire(key)
 
-    def _retire(self, lane: Lane) -> None:
-        if (connection := self._open.pop(lane, None)) is not None:
+    def _retire(self, key: ConnectionKey) -> None:
+        if (connection := self._open.pop(key, None)) is not None:
             connection.retire()
             self._retired = [one for one in (*self._retired, connection) if not one.is_closed]
 
@@ -198,5 +198,5 @@ class Connections:
             connection.abandon()
 
     def __repr__(self) -> str:
-        lanes = [lane for lane, one in self._open.copy().items() if one.usable]
-        return f"<Connections {[str(lane.address) for lane in lanes]}>"
+        keys = [key for key, one in self._open.copy().items() if one.usable]
+        return f"<Connections {[str(key.address) for key in keys]}>"

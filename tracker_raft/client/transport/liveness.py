@@ -17,8 +17,8 @@ from typing import Final
 STEADY_SILENCES: Final = 4.2
 
 
-class Vigil:
-    """The view that one request, sent at ``sent_s``, has of its connection's silence."""
+class PingTimer:
+    """Times the pings of one request, which was sent at ``sent_s``."""
 
     __slots__ = ("_due_s", "_is_steady", "_quiet_s", "sent_s", "silence_s")
 

@@ -58,7 +58,7 @@ from tracker_raft.client.transport import clocks, interruption
 from tracker_raft.client.transport.breaker import JitteredBackoff
 from tracker_raft.client.transport.call import Call, ProtocolRefused, Reply
 from tracker_raft.client.transport.connection import Clogged, Recalled, TrackerConnection
-from tracker_raft.client.transport.connections import Connections, Lane
+from tracker_raft.client.transport.connections import ConnectionKey, Connections
 from tracker_raft.client.transport.deadline import Clock, Deadline
 from tracker_raft.client.transport.dial import ConnectionLost, TlsClient
 from tracker_raft.client.transport.known_trackers import KnownTrackers
@@ -67,7 +67,7 @@ from tracker_raft.client.transport.pacing import Pacing
 from tracker_raft.client.transport.request_session import RequestSession
 from tracker_raft.client.transport.rotation import Choice, Rotation
 from tracker_raft.client.transport.spans import traced
-from tracker_raft.client.transport.timeouts import Limits, Patience, starved_pause_s
+from tracker_raft.client.transport.timeouts import TimeoutPolicy, Timeouts, starved_pause_s
 from tracker_raft.client.transport.traffic import Traffic
 from tracker_raft.config import Address, ClientConfig, MachineLimits
 from tracker_raft.errors import (
@@ -151,7 +151,7 @@ class Requester:
         """Whether a tracker has ever accepted a connection, so that the addresses are probably
         right."""
         self._unanswered_at_s = -math.inf
-        self._patience = Patience(config)
+        self._policy = TimeoutPolicy(config)
 
     @property
     def unanswered_s(self) -> float:
@@ -283,8 +283,8 @@ class Requester:
 
     def _carry(self, call: Call) -> Reply:
         call.is_background |= are_reported()
-        places = self._places
-        if not interruption.acquire(places, call.deadline):
+        slots = self._slots
+        if not interruption.acquire(slots, call.deadline):
             interruption.require_uninterrupted()
             raise Busy(
                 f"{in_words(call.operation.op)} was not sent within {call.deadline.seconds:g} s, "
@@ -293,12 +293,12 @@ class Requester:
         try:
             return traced(self._until_replied, call)
         finally:
-            places.release()
+            slots.release()
 
     def _until_replied(self, call: Call) -> Reply:
         config = self._config
         backoff = JitteredBackoff(config.backoff_min_s, config.backoff_max_s, self._random)
-        patience: Deadline | None = None
+        notice: Deadline | None = None
         try:
             while True:
                 reply = self._round(call)
@@ -307,8 +307,8 @@ class Requester:
                     return reply
                 if not self._ended():
                     self._pacing.round_failed(self._clock())
-                patience = patience or Deadline(NOTICE_S, self._clock)
-                if patience.over and not (self._has_warned or self._ended() or are_reported()):
+                notice = notice or Deadline(NOTICE_S, self._clock)
+                if notice.over and not (self._has_warned or self._ended() or are_reported()):
                     self._has_warned = True
                     left_s, story = call.deadline.left_s(), call.story(self.rotation.addresses)
                     log.warning("waiting up to %.0f s more for the trackers: %s", left_s, story)
@@ -430,7 +430,7 @@ class Requester:
     def _held(self, address: Address, call: Call) -> str:
         """Return what the last dial met if ``call`` may not dial yet, and otherwise empty text."""
         what = self._pacing.held(address, self._clock()) if call.is_background else ""
-        return what if what and self._connections.find(Lane(address)) is None else ""
+        return what if what and self._connections.find(ConnectionKey(address)) is None else ""
 
     def _renew_for(self, call: Call) -> str:
         """Renew a refused certificate. Return what the tracker did if the call should try again,
@@ -463,7 +463,7 @@ class Requester:
             rest_s = min(error.retry_after_s or 0.0, self._config.breaker_open_max_s)
             # Add jitter, because many clients may have been given the same pause.
             rest_s *= 1 + self._random.random() * REST_JITTER
-            if answer.get("id") != 0 and self._patience.waits_out(call, error, rest_s):
+            if answer.get("id") != 0 and self._policy.waits_out(call, error, rest_s):
                 self.rotation.answered(choice)
             else:
                 self.rotation.declined(choice, self._clock() + rest_s)
@@ -484,68 +484,70 @@ class Requester:
     def _served(self, choice: Choice) -> None:
         self.rotation.answered(choice)
         self._pacing.served()
-        self._patience.note_served()
+        self._policy.note_served()
 
     def _exchange(self, address: Address, call: Call, *, is_only: bool = False) -> wire.Message:
         """Send the call to ``address`` and return the answer. Use the open connection if there is
         one, else a new one."""
         call.attempts += 1
-        limits = self._patience.limits(call, address, self._clock(), is_only=is_only)
+        timeouts = self._policy.timeouts(call, address, self._clock(), is_only=is_only)
         if self._knows_one and not is_only:
-            limits = limits._replace(accept_s=math.inf)
-        main = self._open(Lane(address), call, limits)
+            timeouts = timeouts._replace(accept_s=math.inf)
+        main = self._open(ConnectionKey(address), call, timeouts)
         avoids_main = main is not None and call.traffic.is_small and main.is_clogged()
         if not avoids_main:
             try:
-                connection = main or self._dial(Lane(address), call, limits)
-                return self._request(connection, call, limits, call.traffic)
+                connection = main or self._dial(ConnectionKey(address), call, timeouts)
+                return self._request(connection, call, timeouts, call.traffic)
             except ConnectionLost as lost:
                 avoids_main = isinstance(lost, Clogged)
                 if not (lost.stale or avoids_main) or self._ended():
                     raise
                 call.note_lost(address, str(lost), sent=lost.sent)
         traffic = Traffic.SMALL if call.traffic is Traffic.LEASE else call.traffic
-        if avoids_main and (side := self._side(address, call, limits)) is not None:
-            return self._request(side, call, limits, traffic)
-        return self._request(self._dial(Lane(address), call, limits), call, limits, traffic)
+        if avoids_main and (side := self._side(address, call, timeouts)) is not None:
+            return self._request(side, call, timeouts, traffic)
+        return self._request(
+            self._dial(ConnectionKey(address), call, timeouts), call, timeouts, traffic
+        )
 
-    def _side(self, address: Address, call: Call, limits: Limits) -> TrackerConnection | None:
+    def _side(self, address: Address, call: Call, timeouts: Timeouts) -> TrackerConnection | None:
         """Return the side connection, or None if the tracker gives none."""
-        lane = Lane(address, is_side=True)
+        key = ConnectionKey(address, is_side=True)
         try:
-            return self._open(lane, call, limits) or self._dial(lane, call, limits)
+            return self._open(key, call, timeouts) or self._dial(key, call, timeouts)
         except ConnectionLost:
             if self._ended():
                 raise
             return None
 
-    def _open(self, lane: Lane, call: Call, limits: Limits) -> TrackerConnection | None:
+    def _open(self, key: ConnectionKey, call: Call, timeouts: Timeouts) -> TrackerConnection | None:
         """Return the open connection unless it is doubted. At an overloaded tracker, wait for the
         end of the doubt as long as for a dial."""
         waiting = None
-        while (connection := self._connections.find(lane)) is not None and connection.is_doubted:
-            if not self._patience.is_overloaded(lane.address, self._clock()):
+        while (connection := self._connections.find(key)) is not None and connection.is_doubted:
+            if not self._policy.is_overloaded(key.address, self._clock()):
                 return None
-            waiting = waiting or call.deadline.within(min(limits.dial_s, limits.handshake_s))
+            waiting = waiting or call.deadline.within(min(timeouts.dial_s, timeouts.handshake_s))
             if waiting.over or self._ended():
                 call.silences += 1
                 raise ConnectionLost("was silent, and still owes a reply", silent=True)
-            interruption.sleep(min(limits.silence_s / 4, waiting.left_s()), self._closed)
+            interruption.sleep(min(timeouts.silence_s / 4, waiting.left_s()), self._closed)
         return connection
 
-    def _dial(self, lane: Lane, call: Call, limits: Limits) -> TrackerConnection:
-        dialling = call.deadline.within(limits.dial_s)
+    def _dial(self, key: ConnectionKey, call: Call, timeouts: Timeouts) -> TrackerConnection:
+        dialling = call.deadline.within(timeouts.dial_s)
         try:
             with interrupted_by(self._cancel()):
                 connection = self._connections.connect(
-                    lane, dialling, limits.handshake_s, limits.accept_s
+                    key, dialling, timeouts.handshake_s, timeouts.accept_s
                 )
         except ConnectionLost as lost:
             if not (lost.forbidden or self._ended()):
-                at, now_s = lane.address, self._clock()
+                at, now_s = key.address, self._clock()
                 self._pacing.dial_failed(at, str(lost), now_s, unreached=lost.unreached)
                 if lost.silent:
-                    self._patience.note_missed_handshake(lane.address, self._clock())
+                    self._policy.note_missed_handshake(key.address, self._clock())
             self.has_reached |= lost.silent
             call.silences += lost.silent
             call.slow_dials += lost.silent and dialling.left_s() <= 0
@@ -554,15 +556,15 @@ class Requester:
         return connection
 
     def _request(
-        self, connection: TrackerConnection, call: Call, limits: Limits, traffic: Traffic
+        self, connection: TrackerConnection, call: Call, timeouts: Timeouts, traffic: Traffic
     ) -> wire.Message:
-        waiting = call.deadline.within(limits.reply_s)
-        silence_s = self._patience.silence_s(call, limits, connection.election_timeout_s)
+        waiting = call.deadline.within(timeouts.reply_s)
+        silence_s = self._policy.silence_s(call, timeouts, connection.election_timeout_s)
         begun_s = self._clock()
         if traffic.is_poll:
             self.rotation.waits_at(connection.address)
         try:
-            message = call.envelope(self.seen, waiting.within(limits.attempt_s))
+            message = call.envelope(self.seen, waiting.within(timeouts.attempt_s))
             session = call.session
             shows = session is not None and connection.shown is not session
             if session is not None and shows and session.secret:
@@ -578,9 +580,9 @@ class Requester:
             )
             if lag_s := connection.lag_s:
                 connection.lag_s = 0.0
-                self._patience.note_lag(lag_s, self._clock())
+                self._policy.note_lag(lag_s, self._clock())
             at, now_s, ok = connection.address, self._clock(), "error" not in answer
-            self._patience.note_reply(call, at, limits, now_s - begun_s, now_s, ok=ok)
+            self._policy.note_reply(call, at, timeouts, now_s - begun_s, now_s, ok=ok)
             if shows and ("ok" in answer or "at" in answer):  # the tracker has checked the secret
                 connection.shown = session
             if "error" in answer and str(answer.get("message")).endswith(CONNECT_AGAIN):
@@ -592,11 +594,11 @@ class Requester:
                 call.overruns[connection.address] += 1
             if lost.silent or waiting.over:
                 at, is_silent = connection.address, connection.is_doubted
-                self._patience.note_unanswered(call, at, self._clock(), is_silent=is_silent)
+                self._policy.note_unanswered(call, at, self._clock(), is_silent=is_silent)
             raise
         finally:
             now_s = self._clock()
-            self._patience.note_request(call, now_s - begun_s, now_s)
+            self._policy.note_request(call, now_s - begun_s, now_s)
 
     def _ask_once(self, address: Address, call: Call) -> Reply:
         try:
@@ -685,7 +687,7 @@ class Requester:
         self._pacing = Pacing(self._random)
         self._session = None
         self._has_warned = False  # whether the present outage of the trackers was logged
-        self._places = threading.Semaphore(CALLS_MAX)
+        self._slots = threading.Semaphore(CALLS_MAX)
         self._opening = threading.Lock()
         self._seen_lock = threading.Lock()
 

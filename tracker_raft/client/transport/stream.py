@@ -26,7 +26,7 @@ RECEIVE_BYTES: Final = 64 * 1024
 OWN_ADDRESS_S = 2.0
 """A wait of this length watches the connection's local address, because the system does not end a
 connection whose address is gone. Without announcements of changes, it looks this often."""
-TURN_S: Final = 0.05
+LOCK_WAIT_S: Final = 0.05
 """The longest wait for the lock. Its holder may be the code that a signal handler interrupted."""
 _NOT_NOW: Final = BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError
 
@@ -45,7 +45,7 @@ class Stream:
         """How many of them may have left. After :meth:`shut_down`, it never rises."""
         self._is_shut = False
         self._lock = threading.RLock()
-        self._turn = threading.Lock()
+        self._io_lock = threading.Lock()
         self._outbox: deque[bytes] = deque()
         self._head = memoryview(b"")
         """What the socket has not taken yet. TLS demands the same bytes in the next try."""
@@ -62,11 +62,11 @@ class Stream:
 
     def flush(self) -> None:
         """Send as much as the socket takes. Raises :class:`OSError`."""
-        while (self._head or self._outbox) and self._turn.acquire(blocking=False):
+        while (self._head or self._outbox) and self._io_lock.acquire(blocking=False):
             try:
                 is_full = not self._send_some()
             finally:
-                self._turn.release()
+                self._io_lock.release()
             if is_full:
                 return
 
@@ -93,7 +93,7 @@ class Stream:
     def receive(self, take: Callable[[bytes], None]) -> bool:
         """Pass the next bytes to ``take``, which gets none at the end of the stream. Return False
         if nothing has arrived. Raises :class:`OSError`."""
-        if not self._turn.acquire(timeout=TURN_S):
+        if not self._io_lock.acquire(timeout=LOCK_WAIT_S):
             return False
         try:
             try:
@@ -103,26 +103,28 @@ class Stream:
             take(data)
             return True
         finally:
-            self._turn.release()
+            self._io_lock.release()
 
     @property
     def is_in_use(self) -> bool:
         """Whether another thread reads or writes at this moment."""
-        return self._turn.locked()
+        return self._io_lock.locked()
 
     @property
     def is_backed_up(self) -> bool:
         """Whether queued bytes wait for room in the socket."""
-        return bool(self._head or self._outbox) and not self._turn.locked()
+        return bool(self._head or self._outbox) and not self._io_lock.locked()
 
     def explain(self, error: OSError) -> OSError:
         """Return the TLS alert behind the ``error`` of a write, or else that error."""
-        if not isinstance(self.sock, ssl.SSLSocket) or not self._turn.acquire(timeout=TURN_S):
+        if not isinstance(self.sock, ssl.SSLSocket) or not self._io_lock.acquire(
+            timeout=LOCK_WAIT_S
+        ):
             return error
         try:
             return blocking_tls.alert_behind(self.sock, error)
         finally:
-            self._turn.release()
+            self._io_lock.release()
 
     def wait(self, wait_s: float) -> bool:
         """Wait up to ``wait_s`` for data, for room that queued bytes need, or for :meth:`ring`.

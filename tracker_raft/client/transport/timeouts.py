@@ -17,7 +17,7 @@ Rules
   silence, and waits for a slow handshake once its client has been served or has missed one. An
   agent's calls about swarms are patient too, because a look-up has just found a live tracker.
 * A tracker that leaves a background call unanswered is *strained* for a while. The next calls
-  begin with the patience that this one has reached, and an agent's calls get the time for that
+  begin with the time-outs that this one has reached, and an agent's calls get the time for that
   unless the tracker is silent. Otherwise a fleet would repeat its requests faster than a tracker
   can answer them, for ever. It stays strained while its replies are slow.
 * A background write that finds the log busy pauses at its tracker. All trackers share that log, so
@@ -79,7 +79,7 @@ def starved_pause_s(late_s: float) -> float:
     return min(LAGS * late_s, OVERLOAD_S) if late_s >= STARVED_S else 0.0
 
 
-class Limits(NamedTuple):
+class Timeouts(NamedTuple):
     """The time-outs of one attempt at a tracker. The deadline of the call bounds each of them."""
 
     accept_s: float
@@ -100,7 +100,7 @@ class Limits(NamedTuple):
         return took_s >= SPENT_SHARE * self.attempt_s
 
 
-class Patience:
+class TimeoutPolicy:
     """Chooses the time-outs of one client's attempts from the delays that it has seen. Any thread
     may use it."""
 
@@ -139,10 +139,17 @@ class Patience:
                 self._overloaded = {**self._overloaded, address: now_s + OVERLOAD_S}
 
     def note_reply(
-        self, call: Call, address: Address, limits: Limits, took_s: float, now_s: float, *, ok: bool
+        self,
+        call: Call,
+        address: Address,
+        timeouts: Timeouts,
+        took_s: float,
+        now_s: float,
+        *,
+        ok: bool,
     ) -> None:
         """Record a reply that took ``took_s``. ``ok`` says that it is no error."""
-        if not ok and limits.is_spent(took_s):
+        if not ok and timeouts.is_spent(took_s):
             self.note_unanswered(call, address, now_s)
         elif self._strained and call.silence_s is None:
             is_slow = took_s >= SPENT_SHARE * self._config.attempt_timeout_s
@@ -166,13 +173,13 @@ class Patience:
         if call.silence_s is None and (took_s > slowest.seconds or now_s >= slowest.until_s):
             self._slowest = _Lag(took_s, now_s + LAG_KEPT_S)
 
-    def silence_s(self, call: Call, limits: Limits, election_timeout_s: float) -> float:
-        """Return how long a tracker may be silent before a ping: the time in ``limits``, shortened
+    def silence_s(self, call: Call, timeouts: Timeouts, election_timeout_s: float) -> float:
+        """Return how long a tracker may be silent before a ping: the time in ``timeouts``, shortened
         if its election time-out is short."""
         usual_s = self._config.silence_s
         is_chosen = call.silence_s is not None or not isinstance(usual_s, DefaultSeconds)
-        if is_chosen or limits.silence_s > usual_s:
-            return limits.silence_s
+        if is_chosen or timeouts.silence_s > usual_s:
+            return timeouts.silence_s
         short_s = max(ELECTION_SHARE * election_timeout_s, REQUESTS * self._slowest.seconds)
         return min(short_s, usual_s)
 
@@ -185,30 +192,32 @@ class Patience:
         lag = self._lag
         return lag.seconds if now_s < lag.until_s else 0.0
 
-    def limits(self, call: Call, address: Address, now_s: float, *, is_only: bool) -> Limits:
+    def timeouts(self, call: Call, address: Address, now_s: float, *, is_only: bool) -> Timeouts:
         """Return the time-outs for the next attempt of ``call`` at ``address``. ``is_only`` says
         that the call could fail over, but the client knows no other tracker. At a strained tracker,
         this may extend the deadline of ``call`` once."""
-        limits = self._usual_limits(call, address, now_s, is_only)
+        timeouts = self._usual_timeouts(call, address, now_s, is_only)
         if strain := self._strain(address, now_s):
-            limits = self._strained_limits(call, limits, strain, lives=address not in self._silent)
+            timeouts = self._strained_timeouts(
+                call, timeouts, strain, lives=address not in self._silent
+            )
         self._is_agent |= is_routine(call.operation)
         if not self._is_patient(call) or not isinstance(self._config.silence_s, DefaultSeconds):
-            return limits
+            return timeouts
         if call.silence_s is None:
             silence_s = min(BACKGROUND_SILENCE_S, SILENCE_SHARE * call.had_s)
-            limits = limits._replace(
-                silence_s=max(limits.silence_s, silence_s),
-                reply_s=max(limits.reply_s, limits.attempt_s + silence_s),
+            timeouts = timeouts._replace(
+                silence_s=max(timeouts.silence_s, silence_s),
+                reply_s=max(timeouts.reply_s, timeouts.attempt_s + silence_s),
             )
         if self._awaits_handshakes:
             handshake_s = min(BACKGROUND_HANDSHAKE_S, HANDSHAKE_SHARE * call.had_s)
-            limits = limits._replace(
-                accept_s=min(limits.accept_s, limits.dial_s),
-                dial_s=max(limits.dial_s, handshake_s),
-                handshake_s=max(limits.handshake_s, handshake_s),
+            timeouts = timeouts._replace(
+                accept_s=min(timeouts.accept_s, timeouts.dial_s),
+                dial_s=max(timeouts.dial_s, handshake_s),
+                handshake_s=max(timeouts.handshake_s, handshake_s),
             )
-        return limits
+        return timeouts
 
     def _is_patient(self, call: Call) -> bool:
         return call.is_background or (self._is_agent and is_of_swarm(call.operation))
@@ -221,19 +230,23 @@ class Patience:
         call.rest_s = max(BUSY_FACTOR * rest_s, LEAST_S)
         return True
 
-    def _strained_limits(self, call: Call, limits: Limits, strain: int, *, lives: bool) -> Limits:
+    def _strained_timeouts(
+        self, call: Call, timeouts: Timeouts, strain: int, *, lives: bool
+    ) -> Timeouts:
         usual_s = self._config.attempt_timeout_s
         slow_s = usual_s * 2**strain
-        attempt_s = max(limits.attempt_s, (call.attempt_s or usual_s) + slow_s - usual_s)
+        attempt_s = max(timeouts.attempt_s, (call.attempt_s or usual_s) + slow_s - usual_s)
         if lives and call.may_outlast_deadline and call.deadline.left_s() < attempt_s + usual_s:
             call.extend(attempt_s + usual_s)
-        return limits._replace(
-            silence_s=max(limits.silence_s, usual_s * 2 ** min(strain, SILENT_STRAIN_MAX) / 2),
+        return timeouts._replace(
+            silence_s=max(timeouts.silence_s, usual_s * 2 ** min(strain, SILENT_STRAIN_MAX) / 2),
             attempt_s=attempt_s,
-            reply_s=max(limits.reply_s, attempt_s + usual_s),
+            reply_s=max(timeouts.reply_s, attempt_s + usual_s),
         )
 
-    def _usual_limits(self, call: Call, address: Address, now_s: float, is_only: bool) -> Limits:
+    def _usual_timeouts(
+        self, call: Call, address: Address, now_s: float, is_only: bool
+    ) -> Timeouts:
         config = self._config
         usual_s, connect_s = config.attempt_timeout_s, config.connect_timeout_s
         slow_s = min(LAGS * self._lag_s(now_s), usual_s)
@@ -245,7 +258,7 @@ class Patience:
         if is_only:
             # The request keeps its short time: the hello may name other trackers, and this one may
             # be cut off from them.
-            return Limits(
+            return Timeouts(
                 accept_s=dial_s,
                 dial_s=max(dial_s, ONLY_FACTOR * connect_s),
                 handshake_s=HANDSHAKE_SILENCES * max(silence_s, usual_s),
@@ -256,7 +269,7 @@ class Patience:
         # The old address of a replaced tracker swallows packets, so the time to accept starts
         # short. It grows with the age of the call, in case all trackers are far away.
         age_s = call.had_s - call.deadline.left_s()
-        return Limits(
+        return Timeouts(
             accept_s=max(ACCEPT_SILENCES * least_s, ACCEPT_AGE_SHARE * age_s),
             dial_s=max(dial_s, HANDSHAKE_SILENCES * slow_s),
             handshake_s=HANDSHAKE_SILENCES * silence_s,

@@ -9,14 +9,14 @@ import pytest
 from waiting import LIMIT_S
 
 from tracker_raft.client.transport import connections
-from tracker_raft.client.transport.connections import Lane
+from tracker_raft.client.transport.connections import ConnectionKey
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.transport.dial import ConnectionLost
 from tracker_raft.client.transport.requester import Requester
 from tracker_raft.config import Address, ClientConfig
 from tracker_raft.protocol import commands, wire
 
-LANE = Lane(Address("127.0.0.1", 1))
+MAIN = ConnectionKey(Address("127.0.0.1", 1))
 
 
 @pytest.fixture
@@ -34,9 +34,9 @@ def doubted(monkeypatch):
         return False
 
     monkeypatch.setattr(connections, "dial", lambda *_: (ours, 0.0))
-    requester = Requester([LANE.address], ClientConfig(), random.Random(1), lambda: now_s[0])
+    requester = Requester([MAIN.address], ClientConfig(), random.Random(1), lambda: now_s[0])
     with theirs, closing(requester):
-        connection = requester._connections.connect(LANE, Deadline(LIMIT_S))
+        connection = requester._connections.connect(MAIN, Deadline(LIMIT_S))
         connection._stream.wait = pass_by
         with pytest.raises(ConnectionLost, match="answered no ping"):
             connection.request({"id": 7, "op": "status"}, Deadline(LIMIT_S), silence_s=0.001)
@@ -46,9 +46,9 @@ def doubted(monkeypatch):
 
 def test_a_connection_is_used_again_once_the_tracker_has_said_anything(doubted):
     requester, connection, answer, _ = doubted
-    assert requester._connections.find(LANE).is_doubted
+    assert requester._connections.find(MAIN).is_doubted
     answer(0)
-    assert requester._connections.find(LANE) is connection
+    assert requester._connections.find(MAIN) is connection
     assert not connection.is_doubted
 
 

@@ -8,11 +8,11 @@ from tracker_raft.client.transport import connections, interruption
 from tracker_raft.client.transport.call import Call
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.transport.dial import ConnectionLost
-from tracker_raft.client.transport.liveness import Vigil
+from tracker_raft.client.transport.liveness import PingTimer
 from tracker_raft.client.transport.outages import reporting_outages
 from tracker_raft.client.transport.pacing import FORGOTTEN_S, Pacing
 from tracker_raft.client.transport.requester import Requester
-from tracker_raft.client.transport.timeouts import Patience
+from tracker_raft.client.transport.timeouts import TimeoutPolicy
 from tracker_raft.config import Address, ClientConfig
 from tracker_raft.errors import Busy, NoLeader, NoTracker
 from tracker_raft.protocol import commands
@@ -21,23 +21,23 @@ TRACKERS = [Address("127.0.0.1", port) for port in (1, 2, 3)]
 
 
 def test_each_answered_ping_doubles_the_next_silence():
-    vigil, heard_s, pings = Vigil(0.0, 0.5), 0.0, []
+    timer, heard_s, pings = PingTimer(0.0, 0.5), 0.0, []
     for _ in range(4):
-        pings.append(heard_s := vigil.ping_at_s(heard_s))
-        vigil.pinged(heard_s)
+        pings.append(heard_s := timer.ping_at_s(heard_s))
+        timer.pinged(heard_s)
     assert pings == [0.5, 1.5, 3.5, 7.5]
 
 
 def test_heartbeats_spare_a_steady_poll_its_pings():
-    vigil = Vigil(0.0, 5.0, is_steady=True)
-    assert vigil.ping_at_s(None) == 5
+    timer = PingTimer(0.0, 5.0, is_steady=True)
+    assert timer.ping_at_s(None) == 5
     for heard_s in range(0, 200, 20):
-        assert vigil.ping_at_s(heard_s) > heard_s + 20
-    assert vigil.dead_at_s(200, vigil.ping_at_s(200)) == pytest.approx(226)
+        assert timer.ping_at_s(heard_s) > heard_s + 20
+    assert timer.dead_at_s(200, timer.ping_at_s(200)) == pytest.approx(226)
 
 
 def test_the_ping_of_another_request_does_not_shorten_the_wait():
-    assert Vigil(10.0, 1.0).dead_at_s(heard_s=2.0, pinged_s=9.0) == 12
+    assert PingTimer(10.0, 1.0).dead_at_s(heard_s=2.0, pinged_s=9.0) == 12
 
 
 def test_an_agent_s_own_operations_are_background_calls_wherever_it_makes_them():
@@ -104,50 +104,50 @@ def test_in_an_outage_loops_dial_rarely_and_a_user_dials_at_once(monkeypatch):
 def test_a_heartbeat_is_patient_but_keeps_time_for_another_tracker(
     is_background, was_served, silence_s, handshake_s
 ):
-    patience = Patience(ClientConfig())
+    policy = TimeoutPolicy(ClientConfig())
     if was_served:
-        patience.note_served()
+        policy.note_served()
     call = Call(commands.Renew("a"), Deadline(5, lambda: 0.0), is_background=is_background)
-    limits = patience.limits(call, TRACKERS[0], 0.0, is_only=False)
-    assert (limits.silence_s, limits.handshake_s) == pytest.approx((silence_s, handshake_s))
-    assert 2 * limits.silence_s < limits.reply_s <= 2.5
+    timeouts = policy.timeouts(call, TRACKERS[0], 0.0, is_only=False)
+    assert (timeouts.silence_s, timeouts.handshake_s) == pytest.approx((silence_s, handshake_s))
+    assert 2 * timeouts.silence_s < timeouts.reply_s <= 2.5
 
 
 def test_an_agent_stays_patient_with_a_tracker_that_is_behind():
-    patience, (slow, other, _) = Patience(ClientConfig()), TRACKERS
+    policy, (slow, other, _) = TimeoutPolicy(ClientConfig()), TRACKERS
 
     def times(operation, address=slow, now_s=0.0):
         call = Call(operation, Deadline(5, lambda: now_s))
-        limits = patience.limits(call, address, now_s, is_only=False)
-        return limits.attempt_s, call.deadline.left_s()
+        timeouts = policy.timeouts(call, address, now_s, is_only=False)
+        return timeouts.attempt_s, call.deadline.left_s()
 
     report, lookup = commands.BY_NAME["held_copies"]("a"), commands.Lookup("a")
-    patience.note_unanswered(Call(lookup, Deadline(5)), slow, 0.0)
+    policy.note_unanswered(Call(lookup, Deadline(5)), slow, 0.0)
     assert times(report) == (1.5, 5), "a user's call teaches nothing"
     found = []
     for _ in range(5):
-        patience.note_unanswered(Call(report, Deadline(5)), slow, 0.0)
+        policy.note_unanswered(Call(report, Deadline(5)), slow, 0.0)
         found.append(times(report))
     assert found == [(3, 5), (6, 7.5), (12, 13.5), (24, 25.5), (24, 25.5)]
     assert times(lookup)[1] == 5, "a user's deadline stays"
     assert times(report, other) == times(report, now_s=31.0) == (1.5, 5)
     urgent = Call(report, Deadline(2, float))
-    patience.limits(urgent, slow, 0.0, is_only=False)
+    policy.timeouts(urgent, slow, 0.0, is_only=False)
     assert urgent.deadline.left_s() == 2, "a short deadline stays"
-    patience.note_unanswered(Call(report, Deadline(5)), slow, 0.0, is_silent=True)
+    policy.note_unanswered(Call(report, Deadline(5)), slow, 0.0, is_silent=True)
     assert times(report) == (12, 5), "a frozen tracker keeps no agent longer"
     for now_s, took_s in (20.0, 4.0), (40.0, 4.0), (60.0, 0.1):
         call = Call(report, Deadline(5))
-        limits = patience.limits(call, slow, now_s, is_only=False)
-        patience.note_reply(call, slow, limits, took_s, now_s, ok=True)
+        timeouts = policy.timeouts(call, slow, now_s, is_only=False)
+        policy.note_reply(call, slow, timeouts, took_s, now_s, ok=True)
     assert [times(report, now_s=one)[0] for one in (69, 71)] == [12, 1.5], "slow replies count"
 
 
 def test_only_an_agent_is_patient_when_it_asks_for_peers():
-    patience = Patience(ClientConfig())
+    policy = TimeoutPolicy(ClientConfig())
 
     def silence_s(operation):
-        return patience.limits(
+        return policy.timeouts(
             Call(operation, Deadline(5)), TRACKERS[0], 0, is_only=False
         ).silence_s
 
@@ -159,11 +159,11 @@ def test_only_an_agent_is_patient_when_it_asks_for_peers():
 
 
 def test_only_a_background_write_waits_for_a_busy_tracker():
-    patience, leave = Patience(ClientConfig()), commands.Leave("p")
+    policy, leave = TimeoutPolicy(ClientConfig()), commands.Leave("p")
 
     def rest_s(error, **how):
         call = Call(leave, Deadline(5), session=object(), **how)
-        assert patience.waits_out(call, error, 2.0) == bool(call.rest_s)
+        assert policy.waits_out(call, error, 2.0) == bool(call.rest_s)
         return call.rest_s
 
     assert rest_s(Busy("full"), is_background=True) == 5
