@@ -12,7 +12,6 @@ from bench.played import tally
 from bench.played.link import Link, Outcome
 from bench.played.links import Links
 from bench.played.tally import World
-from tracker_raft.client.transport.breaker import JitteredBackoff
 from tracker_raft.client.transport.call import Call
 from tracker_raft.client.transport.connection import Clogged, Recalled
 from tracker_raft.client.transport.connections import ConnectionKey
@@ -88,13 +87,11 @@ class Caller:
         return self._session
 
     async def _carry(self, call: Call) -> Body:
-        config, backoff = self._config, None
+        retries = 0
         while (body := await self._round(call)) is None:
             self.pacing.round_failed(now_s := self._now_s())
-            backoff = backoff or JitteredBackoff(
-                config.backoff_min_s, config.backoff_max_s, self._world.draws
-            )
-            pause_s = max(backoff.next_s(), self._rotation.wake_in_s(now_s), call.rest_s)
+            pause_s = max(self._rotation.pause_s(retries, now_s), call.rest_s)
+            retries += 1
             if call.is_background:
                 pause_s = max(pause_s, self.pacing.pause_s(now_s))
             await self._world.loop.sleep(min(pause_s, call.deadline.left_s()))

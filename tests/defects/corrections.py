@@ -19,7 +19,6 @@ from tests.sim.mutants import Patch
 from tracker_raft.admin.backup import recover as backup_recovery
 from tracker_raft.admin.backup import restore
 from tracker_raft.client.transport.call import Call
-from tracker_raft.client.transport.known_trackers import KnownTrackers
 from tracker_raft.client.transport.requester import Requester
 from tracker_raft.client.transport.rotation import Rotation
 from tracker_raft.config import Address, RaftTiming
@@ -291,7 +290,6 @@ ANY_BACKUP = both(never(restore, "require_possible"), instead(row_checks, "INDEX
 def _apart(genuine: Any, requester: Requester) -> Requester:
     sibling: Requester = genuine(requester)
     sibling.rotation = Rotation(requester.rotation.addresses, sibling._config, sibling._random)
-    sibling.known_trackers = KnownTrackers(sibling.rotation)
     sibling._start_afresh()
     return sibling
 

@@ -296,7 +296,7 @@ class TrackerClient(
         if self.identity is not None:
             self._renewal = CertificateRenewal(self.identity, self._requester, self.config, clock)
             self.tickets = Tickets(self.identity.principal, clock)
-            self._requester.known_trackers.on_learned = SavedTrackers(self.identity, given).add
+            self._requester.rotation.on_learned = SavedTrackers(self.identity, given).add
         self._watches = Watches(self._requester, self._renewal)
         if source is not trackers:
             self._selecting = selecting(source, self)

@@ -1,4 +1,4 @@
-"""Circuit breaker of an endpoint, and back-off between rounds. Pure: time is a parameter.
+"""Circuit breaker of an endpoint. Pure: time is a parameter.
 
 A :class:`Breaker` watches one endpoint::
 
@@ -15,14 +15,9 @@ that attempt counts as the probe.
 
 Only a failed probe lengthens the open time. Otherwise sixteen threads that lose one tracker at the
 same moment would count as sixteen outages.
-
-:class:`JitteredBackoff` is exponential with full jitter: each wait is uniformly distributed from 0
-to the bound, so that clients which lost the same tracker do not return at the same time.
 """
 
 from __future__ import annotations
-
-import random as random_module
 
 from tracker_raft.support.backoff import backoff_s
 
@@ -94,23 +89,3 @@ class Breaker:
             return f"<Breaker closed failures={self._failures}/{self.failures_max}>"
         probing = " probing" if self._probing else ""
         return f"<Breaker open for {self._open_s} s until {self.retry_at}{probing}>"
-
-
-class JitteredBackoff:
-    """Draws the random pauses between the rounds of one call. Their bound starts at ``min_s`` and
-    doubles up to ``max_s``.
-
-    Full jitter after M. Brooker, "Exponential Backoff And Jitter" (2015): of the variants measured
-    there it causes the least work and nearly the shortest time.
-    """
-
-    def __init__(self, min_s: float, max_s: float, random: random_module.Random) -> None:
-        self._retries = 0
-        self._min_s = min_s
-        self._max_s = max_s
-        self._random = random
-
-    def next_s(self) -> float:
-        bound_s = backoff_s(self._retries, self._min_s, self._max_s)
-        self._retries += 1
-        return self._random.uniform(0.0, bound_s)

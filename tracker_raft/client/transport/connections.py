@@ -15,15 +15,14 @@ from __future__ import annotations
 
 import math
 import threading
-from collections.abc import Callable
 from typing import Final, NamedTuple
 
 from tracker_raft.client.transport import interruption
 from tracker_raft.client.transport.connection import TrackerConnection
 from tracker_raft.client.transport.deadline import Clock, Deadline
 from tracker_raft.client.transport.dial import ConnectionLost, TlsClient, dial
+from tracker_raft.client.transport.rotation import Rotation
 from tracker_raft.config import Address, ClientConfig
-from tracker_raft.protocol import wire
 from tracker_raft.support.system.cancel import Cancel
 
 SURPLUS_S: Final = 5.0
@@ -49,18 +48,11 @@ class Connections:
     """Opens, shares and closes the connections of a client. Thread-safe."""
 
     def __init__(
-        self,
-        config: ClientConfig,
-        on_hello: Callable[[wire.Message], None],
-        in_use: Callable[[], Address | None],
-        clock: Clock,
-        tls: TlsClient | None = None,
+        self, config: ClientConfig, rotation: Rotation, clock: Clock, tls: TlsClient | None = None
     ) -> None:
-        """``in_use`` returns the client's tracker, or None during a failover. If ``tls`` is None,
-        the connections do not use TLS."""
+        """Begin without connections. If ``tls`` is None, they will not use TLS."""
         self._config = config
-        self._on_hello = on_hello
-        self._in_use = in_use
+        self._rotation = rotation
         self._clock = clock
         self._tls = tls
         self._lock = threading.RLock()
@@ -126,7 +118,9 @@ class Connections:
         address, most = key.address, self._config.frame_bytes_max
         sock, round_trip_s = dial(address, deadline, self._tls, handshake_s, accept_s)
         try:
-            made = TrackerConnection(address, sock, most, self._on_hello, round_trip_s, self._clock)
+            made = TrackerConnection(
+                address, sock, most, self._rotation.notified, round_trip_s, self._clock
+            )
         except OSError as error:
             sock.close()
             raise ConnectionLost(f"was not reached ({error})") from error
@@ -142,7 +136,7 @@ class Connections:
     def settle(self) -> None:
         """Gather the long polls at the client's tracker, and close what is not needed. Call it
         after each reply."""
-        if len(self._open) > 1 and (address := self._in_use()) is not None:
+        if len(self._open) > 1 and (address := self._rotation.in_use) is not None:
             for key, connection in self._open.copy().items():
                 if key.address != address:
                     connection.recall()
@@ -156,7 +150,7 @@ class Connections:
         kept, due_s = self._config.idle_connections_max, math.inf
         if kept and len(self._open) < 2:
             return due_s
-        address, now_s = self._in_use(), self._clock()
+        address, now_s = self._rotation.in_use, self._clock()
         with self._lock:
             for key, connection in [*self._open.items()]:
                 is_needed = not key.is_side and address in (None, key.address)

@@ -50,23 +50,22 @@ import math
 import os
 import random as random_module
 import secrets
+import sys
 import threading
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, nullcontext
 from hashlib import sha256
 
 from tracker_raft.client.transport import clocks, interruption
-from tracker_raft.client.transport.breaker import JitteredBackoff
 from tracker_raft.client.transport.call import Call, ProtocolRefused, Reply
 from tracker_raft.client.transport.connection import Clogged, Recalled, TrackerConnection
 from tracker_raft.client.transport.connections import ConnectionKey, Connections
 from tracker_raft.client.transport.deadline import Clock, Deadline
 from tracker_raft.client.transport.dial import ConnectionLost, TlsClient
-from tracker_raft.client.transport.known_trackers import KnownTrackers
 from tracker_raft.client.transport.outages import are_reported
 from tracker_raft.client.transport.pacing import Pacing
 from tracker_raft.client.transport.request_session import RequestSession
 from tracker_raft.client.transport.rotation import Choice, Rotation
-from tracker_raft.client.transport.spans import traced
 from tracker_raft.client.transport.timeouts import TimeoutPolicy, Timeouts, starved_pause_s
 from tracker_raft.client.transport.traffic import Traffic
 from tracker_raft.config import Address, ClientConfig, MachineLimits
@@ -108,10 +107,28 @@ REST_JITTER = 0.5
 """The largest random share by which a client extends a pause that a tracker requested."""
 CONNECT_AGAIN = "connect again"
 """The last words of a refusal that concerns the connection's certificate."""
+TRACING_LIBRARY = "opentelemetry.trace"
+"""A program that uses OpenTelemetry has loaded this module. So nothing imports it here, and other
+programs pay for a look into a dictionary."""
+SPAN_REQUEST = "p2p.request"
+"""The attribute of a span that has the id of the request, as the trackers log it."""
 _IN_SESSION = tuple(cls for cls in commands.WRITES if cls is not commands.OpenSession)
-
+_NO_SPAN = nullcontext()
 
 log = logging.getLogger(__name__)
+
+
+@contextmanager
+def _span(call: Call) -> Iterator[None]:
+    """Report ``call`` to OpenTelemetry. The span belongs to the caller's trace by the context of
+    the thread."""
+    library = sys.modules[TRACING_LIBRARY]
+    tracer, name = library.get_tracer("tracker_raft"), f"p2p {call.operation.op}"
+    with tracer.start_as_current_span(name, kind=library.SpanKind.CLIENT) as span:
+        try:
+            yield
+        finally:
+            span.set_attribute(SPAN_REQUEST, call.request)
 
 
 class Requester:
@@ -136,14 +153,13 @@ class Requester:
         self._random = random
         self._clock = clock
         self._closed = Cancel()
-        self._trackers = tuple(trackers)
+        self.configured = tuple(trackers)
         self._owner: Requester | None = None
         """The requester whose connections this one uses, if it is a sibling."""
         self.renew: Callable[[Deadline], bool] = lambda deadline: False
         """The callback that renews a certificate which trackers refuse. It returns whether there is
         a new one now, and raises :class:`Unavailable` if no tracker answers."""
         self.rotation = Rotation(trackers, config, random)
-        self.known_trackers = KnownTrackers(self.rotation)
         self._start_afresh()
         self.seen = 0
         """The highest log index in a reply to this client."""
@@ -157,10 +173,6 @@ class Requester:
     def unanswered_s(self) -> float:
         """The time since a call last ended because no tracker had served it by its deadline."""
         return self._clock() - self._unanswered_at_s
-
-    @property
-    def configured(self) -> tuple[Address, ...]:
-        return self._trackers
 
     @property
     def silence_s(self) -> float:
@@ -207,7 +219,7 @@ class Requester:
         self._check_usable()
         call = Call(operation, deadline, attempt_s=attempt_s, silence_s=silence_s)
         call.is_background |= are_reported()
-        return traced(self._until_replied, call)
+        return self._until_replied(call)
 
     def ask(
         self,
@@ -282,6 +294,7 @@ class Requester:
             session.answered(call.seq)
 
     def _carry(self, call: Call) -> Reply:
+        """Run ``call`` as one of the :data:`CALLS_MAX` that may be under way."""
         call.is_background |= are_reported()
         slots = self._slots
         if not interruption.acquire(slots, call.deadline):
@@ -291,213 +304,92 @@ class Requester:
                 f"because {CALLS_MAX} other calls of this client were waiting for the trackers"
             )
         try:
-            return traced(self._until_replied, call)
+            return self._until_replied(call)
         finally:
             slots.release()
 
     def _until_replied(self, call: Call) -> Reply:
-        config = self._config
-        backoff = JitteredBackoff(config.backoff_min_s, config.backoff_max_s, self._random)
-        notice: Deadline | None = None
-        try:
-            while True:
-                reply = self._round(call)
-                if reply is not None:
-                    self._has_warned = False
-                    return reply
-                if not self._ended():
-                    self._pacing.round_failed(self._clock())
-                notice = notice or Deadline(NOTICE_S, self._clock)
-                if notice.over and not (self._has_warned or self._ended() or are_reported()):
-                    self._has_warned = True
-                    left_s, story = call.deadline.left_s(), call.story(self.rotation.addresses)
-                    log.warning("waiting up to %.0f s more for the trackers: %s", left_s, story)
-                wait_s = max(backoff.next_s(), self.rotation.wake_in_s(self._clock()), call.rest_s)
-                if call.is_background:
-                    wait_s = max(wait_s, self._pacing.pause_s(self._clock()))
-                self._back_off(wait_s, call.deadline)
-                if call.is_over(LAST_ATTEMPT_S) or self._ended():
-                    if not self._ended():
-                        self._unanswered_at_s = self._clock()
-                    raise call.failure(self.rotation.addresses, self._ended())
-        except P2PError as error:
-            error.request = call.request
-            raise
-
-    def _back_off(self, wait_s: float, deadline: Deadline) -> None:
-        due_s = self._clock() + wait_s
-        interruption.sleep(min(wait_s, deadline.left_s()), self._closed)
-        if more_s := starved_pause_s(self._clock() - due_s):
-            interruption.sleep(min(more_s, deadline.left_s() / 2), self._closed)
-
-    def _ended(self) -> str:
-        """Return why the call must stop if the client was closed or the call cancelled, else an
-        empty string."""
-        if self._closed.is_set():
-            return "the client was closed"
-        return "the call was cancelled" if interruption.is_interrupted() else ""
-
-    def _cancel(self) -> Cancel | None:
-        """Return the token that ends the wait for a reply. The close of a sibling must be part of
-        it, because its connections stay open."""
-        cancel = interrupting()
-        if self._owner is None:
-            return cancel
-        return self._closed if cancel is None else Cancel(self._closed, cancel)
+        """Make rounds of attempts, with pauses between them, until one ends the call."""
+        with _span(call) if sys.modules.get(TRACING_LIBRARY) else _NO_SPAN:
+            retries, failing_since_s = 0, math.inf
+            try:
+                while (reply := self._round(call)) is None:
+                    failing_since_s = min(failing_since_s, self._clock())
+                    self._back_off(call, retries, failing_since_s)
+                    retries += 1
+            except P2PError as error:
+                error.request = call.request
+                raise
+        self._has_warned = False
+        return reply
 
     def _round(self, call: Call) -> Reply | None:
         """Try each available tracker once. Return the first conclusive reply, or None."""
+        rotation = self.rotation
         tried: list[Address] = []
         call.rest_s = 0.0
         while not (call.rest_s or call.is_over(LAST_ATTEMPT_S) or self._ended()):
-            choice = self.rotation.choose(tried, self._clock())
-            if choice is None:
+            if (choice := rotation.choose(tried, self._clock())) is None:
                 break
-            tried.append(choice.address)
+            tried.append(address := choice.address)
+            if call.is_background and (held := self._held(address)):
+                call.note_lost(address, held, sent=False)
+                rotation.abandoned(choice)
+                continue
             try:
-                reply = self._attempt(choice, call)
+                answer = self._exchange(address, call, may_fail_over=True)
             except Recalled as recalled:
-                call.note_lost(choice.address, str(recalled), sent=recalled.sent)
+                rotation.abandoned(choice)
+                call.note_lost(address, str(recalled), sent=recalled.sent)
                 tried.clear()
                 continue
-            if reply is not None:
-                return reply
-        if (refused := call.refused_by_all(self.rotation.addresses)) and not call.may_have_run:
+            except ConnectionLost as lost:
+                self._note_loss(choice, call, lost)
+                continue
+            except BaseException:  # release the breaker's probe in any case
+                rotation.abandoned(choice)
+                raise
+            try:
+                if (reply := self._judge(choice, call, answer)) is not None:
+                    return reply
+            finally:
+                self._connections.settle()
+        if (refused := call.refused_by_all(rotation.addresses)) and not call.may_have_run:
             raise refused
         return None
 
-    def _attempt(self, choice: Choice, call: Call) -> Reply | None:
-        if held := self._held(choice.address, call):
-            call.note_lost(choice.address, held, sent=False)
-            self.rotation.abandoned(choice)
-            return None
+    def _ask_once(self, address: Address, call: Call) -> Reply:
         try:
-            answer = self._exchange(choice.address, call, is_only=self._knows_one)
-        except Recalled:
-            self.rotation.abandoned(choice)
-            raise
+            answer = self._exchange(address, call, may_fail_over=False)
         except ConnectionLost as lost:
-            if self._ended():
-                call.note_lost(choice.address, "had not answered yet", sent=lost.sent)
-                self.rotation.abandoned(choice)
-                return None
-            self._note_loss(choice, call, lost)
-            return None
-        except BaseException:  # release the breaker's probe in any case
-            self.rotation.abandoned(choice)
-            raise
-        try:
-            return self._judge(choice, call, answer)
+            call.note_lost(address, str(lost), sent=lost.sent)
+            raise call.failure((address,), self._ended()) from lost
         finally:
+            if address not in self.rotation.addresses:
+                self._connections.forget(address)
             self._connections.settle()
-
-    def _note_loss(self, choice: Choice, call: Call, lost: ConnectionLost) -> None:
-        """Record an attempt that got no reply, and renew the certificate if that may help."""
-        refusal = lost
-        if lost.dates:
-            lost = self._with_clock(choice.address, call, lost)
-        if lost.outdated and call.renewals < RENEWALS_MAX and (why := self._renew_for(call)):
-            call.note_lost(choice.address, why if lost.forbidden else str(lost), sent=False)
-            self.rotation.abandoned(choice)
-            return
-        if refusal.outdated and call.was_not_renewed:
-            lost = refusal  # the key is refused, whatever this tracker's clock or state
-        if lost.forbidden:
-            call.note_forbidden(choice.address, str(lost))
-        else:
-            call.note_lost(choice.address, str(lost), sent=lost.sent)
-        self.rotation.failed(choice, self._clock())
-
-    def _with_clock(self, address: Address, call: Call, lost: ConnectionLost) -> ConnectionLost:
-        """Ask for the clock of the tracker, and return what the refused dates in ``lost`` mean."""
-        try:
-            with interrupted_by(self._cancel()):
-                clock = clocks.read_clock(address, call.deadline)
-        except ConnectionLost as silent:
-            # The deadline may have cut the question short, after an earlier one was answered.
-            said = call.happened.get(address, "")
-            what = said if said.startswith(lost.dates) else f"{lost.dates}, and it {silent}"
-            return ConnectionLost(what, outdated=lost.outdated)
-        if clock is None:
-            return lost
-        found = clocks.explained(lost, clock)
-        if clock.differs:
-            self._pacing.dial_failed(address, str(found), self._clock())
-            if self._tls is not None and self._tls.is_valid_at(clock.now_s):
-                found.outdated = False  # this tracker would issue no better one
-        return found
-
-    def _held(self, address: Address, call: Call) -> str:
-        """Return what the last dial met if ``call`` may not dial yet, and otherwise empty text."""
-        what = self._pacing.held(address, self._clock()) if call.is_background else ""
-        return what if what and self._connections.find(ConnectionKey(address)) is None else ""
-
-    def _renew_for(self, call: Call) -> str:
-        """Renew a refused certificate. Return what the tracker did if the call should try again,
-        and otherwise empty text. Without trackers, an expiry is only part of the outage."""
-        try:
-            is_renewed = self.renew(call.deadline)
-        except (Unavailable, OutcomeUnknown):
-            return "did not answer a request to renew this client's certificate"
-        call.renewals += 1
-        call.was_not_renewed = not is_renewed
-        return "refused the old certificate" if is_renewed else ""
-
-    def _judge(self, choice: Choice, call: Call, answer: wire.Message) -> Reply | None:
-        """Turn a tracker's ``answer`` into the call's reply or raise its error. Return None if
-        another tracker should be tried."""
-        self.known_trackers.learn_from_reply(answer)
+        self.rotation.learn_from_reply(answer)
         if "ok" in answer:
-            self._served(choice)
-            return self._reply(choice.address, call, answer)
-        error = from_wire(answer)
-        if answer.get("id") == 0 and error.message.startswith(NO_HELLO):
-            error = Busy(error.message)
-        if isinstance(error, OutcomeUnknown):
-            call.overruns[choice.address] += 1
-        if isinstance(error, Unavailable | OutcomeUnknown):
-            call.note_declined(choice.address, error)
-            if answer.get("id") == 0:
-                what = call.happened[choice.address]
-                self._pacing.dial_failed(choice.address, what, self._clock())
-            rest_s = min(error.retry_after_s or 0.0, self._config.breaker_open_max_s)
-            # Add jitter, because many clients may have been given the same pause.
-            rest_s *= 1 + self._random.random() * REST_JITTER
-            if answer.get("id") != 0 and self._policy.waits_out(call, error, rest_s):
-                self.rotation.answered(choice)
-            else:
-                self.rotation.declined(choice, self._clock() + rest_s)
-            return None
-        if isinstance(error, Unsupported) and answer.get("id") == 0:
-            call.note_declined(choice.address, ProtocolRefused(error.message))
-            self.rotation.failed(choice, self._clock())
-            return None
-        self._served(choice)
-        self._note_position(answer)
-        if call.may_have_run and isinstance(error, SessionExpired | BadRequest | Forbidden):
-            raise OutcomeUnknown(
-                f"{in_words(call.operation.op)} may or may not have happened: one attempt got no "
-                f"answer, and the next one was answered {error.code} ({error.message})"
-            ) from error
-        raise error
+            return self._reply(address, call, answer)
+        raise from_wire(answer)
 
-    def _served(self, choice: Choice) -> None:
-        self.rotation.answered(choice)
-        self._pacing.served()
-        self._policy.note_served()
+    # -- one attempt: the request ------------------------------------------------------------------
 
-    def _exchange(self, address: Address, call: Call, *, is_only: bool = False) -> wire.Message:
+    def _exchange(self, address: Address, call: Call, *, may_fail_over: bool) -> wire.Message:
         """Send the call to ``address`` and return the answer. Use the open connection if there is
         one, else a new one."""
         call.attempts += 1
+        knows_one = self._knows_one
+        is_only = knows_one and may_fail_over
         timeouts = self._policy.timeouts(call, address, self._clock(), is_only=is_only)
-        if self._knows_one and not is_only:
+        if knows_one and not may_fail_over:
             timeouts = timeouts._replace(accept_s=math.inf)
-        main = self._open(ConnectionKey(address), call, timeouts)
+        key = ConnectionKey(address)
+        main = self._open(key, call, timeouts)
         avoids_main = main is not None and call.traffic.is_small and main.is_clogged()
         if not avoids_main:
             try:
-                connection = main or self._dial(ConnectionKey(address), call, timeouts)
+                connection = main or self._dial(key, call, timeouts)
                 return self._request(connection, call, timeouts, call.traffic)
             except ConnectionLost as lost:
                 avoids_main = isinstance(lost, Clogged)
@@ -507,53 +399,7 @@ class Requester:
         traffic = Traffic.SMALL if call.traffic is Traffic.LEASE else call.traffic
         if avoids_main and (side := self._side(address, call, timeouts)) is not None:
             return self._request(side, call, timeouts, traffic)
-        return self._request(
-            self._dial(ConnectionKey(address), call, timeouts), call, timeouts, traffic
-        )
-
-    def _side(self, address: Address, call: Call, timeouts: Timeouts) -> TrackerConnection | None:
-        """Return the side connection, or None if the tracker gives none."""
-        key = ConnectionKey(address, is_side=True)
-        try:
-            return self._open(key, call, timeouts) or self._dial(key, call, timeouts)
-        except ConnectionLost:
-            if self._ended():
-                raise
-            return None
-
-    def _open(self, key: ConnectionKey, call: Call, timeouts: Timeouts) -> TrackerConnection | None:
-        """Return the open connection unless it is doubted. At an overloaded tracker, wait for the
-        end of the doubt as long as for a dial."""
-        waiting = None
-        while (connection := self._connections.find(key)) is not None and connection.is_doubted:
-            if not self._policy.is_overloaded(key.address, self._clock()):
-                return None
-            waiting = waiting or call.deadline.within(min(timeouts.dial_s, timeouts.handshake_s))
-            if waiting.over or self._ended():
-                call.silences += 1
-                raise ConnectionLost("was silent, and still owes a reply", silent=True)
-            interruption.sleep(min(timeouts.silence_s / 4, waiting.left_s()), self._closed)
-        return connection
-
-    def _dial(self, key: ConnectionKey, call: Call, timeouts: Timeouts) -> TrackerConnection:
-        dialling = call.deadline.within(timeouts.dial_s)
-        try:
-            with interrupted_by(self._cancel()):
-                connection = self._connections.connect(
-                    key, dialling, timeouts.handshake_s, timeouts.accept_s
-                )
-        except ConnectionLost as lost:
-            if not (lost.forbidden or self._ended()):
-                at, now_s = key.address, self._clock()
-                self._pacing.dial_failed(at, str(lost), now_s, unreached=lost.unreached)
-                if lost.silent:
-                    self._policy.note_missed_handshake(key.address, self._clock())
-            self.has_reached |= lost.silent
-            call.silences += lost.silent
-            call.slow_dials += lost.silent and dialling.left_s() <= 0
-            raise
-        self.has_reached = True
-        return connection
+        return self._request(self._dial(key, call, timeouts), call, timeouts, traffic)
 
     def _request(
         self, connection: TrackerConnection, call: Call, timeouts: Timeouts, traffic: Traffic
@@ -600,22 +446,197 @@ class Requester:
             now_s = self._clock()
             self._policy.note_request(call, now_s - begun_s, now_s)
 
-    def _ask_once(self, address: Address, call: Call) -> Reply:
-        try:
-            answer = self._exchange(address, call)
-        except ConnectionLost as lost:
-            call.note_lost(address, str(lost), sent=lost.sent)
-            raise call.failure((address,), self._ended()) from lost
-        finally:
-            if address not in self.rotation.addresses:
-                self._connections.forget(address)
-            self._connections.settle()
-        self.known_trackers.learn_from_reply(answer)
-        if "ok" in answer:
-            return self._reply(address, call, answer)
-        raise from_wire(answer)
+    # -- one attempt: the connection ---------------------------------------------------------------
 
-    # -- shared by all calls ----------------------------------------------------------------------
+    def _side(self, address: Address, call: Call, timeouts: Timeouts) -> TrackerConnection | None:
+        """Return the side connection, or None if the tracker gives none."""
+        key = ConnectionKey(address, is_side=True)
+        try:
+            return self._open(key, call, timeouts) or self._dial(key, call, timeouts)
+        except ConnectionLost:
+            if self._ended():
+                raise
+            return None
+
+    def _open(self, key: ConnectionKey, call: Call, timeouts: Timeouts) -> TrackerConnection | None:
+        """Return the open connection unless it is doubted. At an overloaded tracker, wait for the
+        end of the doubt as long as for a dial."""
+        waiting = None
+        while (connection := self._connections.find(key)) is not None and connection.is_doubted:
+            if not self._policy.is_overloaded(key.address, self._clock()):
+                return None
+            waiting = waiting or call.deadline.within(min(timeouts.dial_s, timeouts.handshake_s))
+            if waiting.over or self._ended():
+                call.silences += 1
+                raise ConnectionLost("was silent, and still owes a reply", silent=True)
+            interruption.sleep(min(timeouts.silence_s / 4, waiting.left_s()), self._closed)
+        return connection
+
+    def _dial(self, key: ConnectionKey, call: Call, timeouts: Timeouts) -> TrackerConnection:
+        dialling = call.deadline.within(timeouts.dial_s)
+        try:
+            with interrupted_by(self._cancel()):
+                connection = self._connections.connect(
+                    key, dialling, timeouts.handshake_s, timeouts.accept_s
+                )
+        except ConnectionLost as lost:
+            if not (lost.forbidden or self._ended()):
+                at, now_s = key.address, self._clock()
+                self._pacing.dial_failed(at, str(lost), now_s, unreached=lost.unreached)
+                if lost.silent:
+                    self._policy.note_missed_handshake(key.address, self._clock())
+            self.has_reached |= lost.silent
+            call.silences += lost.silent
+            call.slow_dials += lost.silent and dialling.left_s() <= 0
+            raise
+        self.has_reached = True
+        return connection
+
+    # -- one attempt: the answer -------------------------------------------------------------------
+
+    def _judge(self, choice: Choice, call: Call, answer: wire.Message) -> Reply | None:
+        """Turn a tracker's ``answer`` into the call's reply or raise its error. Return None if
+        another tracker should be tried."""
+        self.rotation.learn_from_reply(answer)
+        if "ok" in answer:
+            self._served(choice)
+            return self._reply(choice.address, call, answer)
+        error = from_wire(answer)
+        if answer.get("id") == 0 and error.message.startswith(NO_HELLO):
+            error = Busy(error.message)
+        if isinstance(error, OutcomeUnknown):
+            call.overruns[choice.address] += 1
+        if isinstance(error, Unavailable | OutcomeUnknown):
+            call.note_declined(choice.address, error)
+            if answer.get("id") == 0:
+                what = call.happened[choice.address]
+                self._pacing.dial_failed(choice.address, what, self._clock())
+            rest_s = min(error.retry_after_s or 0.0, self._config.breaker_open_max_s)
+            # Add jitter, because many clients may have been given the same pause.
+            rest_s *= 1 + self._random.random() * REST_JITTER
+            if answer.get("id") != 0 and self._policy.waits_out(call, error, rest_s):
+                self.rotation.answered(choice)
+            else:
+                self.rotation.declined(choice, self._clock() + rest_s)
+            return None
+        if isinstance(error, Unsupported) and answer.get("id") == 0:
+            call.note_declined(choice.address, ProtocolRefused(error.message))
+            self.rotation.failed(choice, self._clock())
+            return None
+        self._served(choice)
+        self._note_position(answer)
+        if call.may_have_run and isinstance(error, SessionExpired | BadRequest | Forbidden):
+            raise OutcomeUnknown(
+                f"{in_words(call.operation.op)} may or may not have happened: one attempt got no "
+                f"answer, and the next one was answered {error.code} ({error.message})"
+            ) from error
+        raise error
+
+    def _served(self, choice: Choice) -> None:
+        self.rotation.answered(choice)
+        self._pacing.served()
+        self._policy.note_served()
+
+    def _reply(self, address: Address, call: Call, answer: wire.Message) -> Reply:
+        body = answer["ok"]
+        index, position = self._note_position(answer)
+        return Reply(
+            body if isinstance(body, dict) else {}, index, position, address, call.attempts
+        )
+
+    def _note_position(self, answer: wire.Message) -> tuple[int, int]:
+        try:
+            index, position = place_of(answer.get("at", NOWHERE))
+        except BadRequest:
+            return NOWHERE
+        with self._seen_lock:
+            self.seen = max(self.seen, index)
+        return index, position
+
+    # -- without an answer -------------------------------------------------------------------------
+
+    def _note_loss(self, choice: Choice, call: Call, lost: ConnectionLost) -> None:
+        """Record an attempt that got no reply, and renew the certificate if that may help."""
+        if self._ended():
+            call.note_lost(choice.address, "had not answered yet", sent=lost.sent)
+            self.rotation.abandoned(choice)
+            return
+        refusal = lost
+        if lost.dates:
+            lost = self._with_clock(choice.address, call, lost)
+        if lost.outdated and call.renewals < RENEWALS_MAX and (why := self._renew_for(call)):
+            call.note_lost(choice.address, why if lost.forbidden else str(lost), sent=False)
+            self.rotation.abandoned(choice)
+            return
+        if refusal.outdated and call.was_not_renewed:
+            lost = refusal  # the key is refused, whatever this tracker's clock or state
+        if lost.forbidden:
+            call.note_forbidden(choice.address, str(lost))
+        else:
+            call.note_lost(choice.address, str(lost), sent=lost.sent)
+        self.rotation.failed(choice, self._clock())
+
+    def _with_clock(self, address: Address, call: Call, lost: ConnectionLost) -> ConnectionLost:
+        """Ask for the clock of the tracker, and return what the refused dates in ``lost`` mean."""
+        try:
+            with interrupted_by(self._cancel()):
+                clock = clocks.read_clock(address, call.deadline)
+        except ConnectionLost as silent:
+            # The deadline may have cut the question short, after an earlier one was answered.
+            said = call.happened.get(address, "")
+            what = said if said.startswith(lost.dates) else f"{lost.dates}, and it {silent}"
+            return ConnectionLost(what, outdated=lost.outdated)
+        if clock is None:
+            return lost
+        found = clocks.explained(lost, clock)
+        if clock.differs:
+            self._pacing.dial_failed(address, str(found), self._clock())
+            if self._tls is not None and self._tls.is_valid_at(clock.now_s):
+                found.outdated = False  # this tracker would issue no better one
+        return found
+
+    def _renew_for(self, call: Call) -> str:
+        """Renew a refused certificate. Return what the tracker did if the call should try again,
+        and otherwise empty text. Without trackers, an expiry is only part of the outage."""
+        try:
+            is_renewed = self.renew(call.deadline)
+        except (Unavailable, OutcomeUnknown):
+            return "did not answer a request to renew this client's certificate"
+        call.renewals += 1
+        call.was_not_renewed = not is_renewed
+        return "refused the old certificate" if is_renewed else ""
+
+    def _back_off(self, call: Call, retries: int, failing_since_s: float) -> None:
+        """Pause after a round without a conclusive reply. Raise the error of ``call`` if no further
+        round may begin."""
+        deadline = call.deadline
+        if not self._ended():
+            self._pacing.round_failed(self._clock())
+            is_long = self._clock() >= failing_since_s + NOTICE_S
+            if is_long and not (self._has_warned or are_reported()):
+                self._has_warned = True
+                left_s, story = deadline.left_s(), call.story(self.rotation.addresses)
+                log.warning("waiting up to %.0f s more for the trackers: %s", left_s, story)
+        wait_s = max(self.rotation.pause_s(retries, self._clock()), call.rest_s)
+        if call.is_background:
+            wait_s = max(wait_s, self._pacing.pause_s(self._clock()))
+        due_s = self._clock() + wait_s
+        interruption.sleep(min(wait_s, deadline.left_s()), self._closed)
+        if more_s := starved_pause_s(self._clock() - due_s):
+            interruption.sleep(min(more_s, deadline.left_s() / 2), self._closed)
+        ended = self._ended()
+        if ended or call.is_over(LAST_ATTEMPT_S):
+            if not ended:
+                self._unanswered_at_s = self._clock()
+            raise call.failure(self.rotation.addresses, ended)
+
+    def _held(self, address: Address) -> str:
+        """Return what the last dial met if a background call may not dial yet, and otherwise empty
+        text."""
+        what = self._pacing.held(address, self._clock())
+        return what if what and self._connections.find(ConnectionKey(address)) is None else ""
+
+    # -- shared by all calls -----------------------------------------------------------------------
 
     def _session_for(
         self, operation: Operation, deadline: Deadline, expired: RequestSession | None
@@ -645,21 +666,20 @@ class Requester:
         finally:
             self._opening.release()
 
-    def _reply(self, address: Address, call: Call, answer: wire.Message) -> Reply:
-        body = answer["ok"]
-        index, position = self._note_position(answer)
-        return Reply(
-            body if isinstance(body, dict) else {}, index, position, address, call.attempts
-        )
+    def _ended(self) -> str:
+        """Return why the call must stop if the client was closed or the call cancelled, else an
+        empty string."""
+        if self._closed.is_set():
+            return "the client was closed"
+        return "the call was cancelled" if interruption.is_interrupted() else ""
 
-    def _note_position(self, answer: wire.Message) -> tuple[int, int]:
-        try:
-            index, position = place_of(answer.get("at", NOWHERE))
-        except BadRequest:
-            return NOWHERE
-        with self._seen_lock:
-            self.seen = max(self.seen, index)
-        return index, position
+    def _cancel(self) -> Cancel | None:
+        """Return the token that ends the wait for a reply. The close of a sibling must be part of
+        it, because its connections stay open."""
+        cancel = interrupting()
+        if self._owner is None:
+            return cancel
+        return self._closed if cancel is None else Cancel(self._closed, cancel)
 
     def _check_usable(self) -> None:
         if self._closed.is_set():
@@ -674,16 +694,12 @@ class Requester:
             # A forked child must not use the connections and the request session of its parent: its
             # writes would get the replies to the parent's writes.
             self._connections.abandon()
-            self.rotation = Rotation(self._trackers, self._config, self._random)
-            self.known_trackers = self.known_trackers.after_fork(self.rotation)
+            self.rotation = self.rotation.after_fork()
             self._start_afresh()
 
     def _start_afresh(self) -> None:
         self._pid = os.getpid()
-        rotation, notified = self.rotation, self.known_trackers.notified
-        self._connections = Connections(
-            self._config, notified, lambda: rotation.in_use, self._clock, self._tls
-        )
+        self._connections = Connections(self._config, self.rotation, self._clock, self._tls)
         self._pacing = Pacing(self._random)
         self._session = None
         self._has_warned = False  # whether the present outage of the trackers was logged

@@ -1,5 +1,5 @@
-"""Selects the next tracker for an attempt. Pure except for its lock: time and randomness are
-parameters.
+"""Knows a client's trackers, and selects the next one for an attempt. Pure except for its lock:
+time and randomness are parameters.
 
 Rules
 -----
@@ -10,6 +10,9 @@ Rules
   whose circuit breaker is open, and those that requested a pause (``retry_after``).
 * If all breakers are open, the one that closes first is tried anyway: a breaker must not delay a
   call that has no alternative. Requested pauses are always respected.
+* The pause between two rounds is random, below a bound that doubles. So clients that lost the same
+  tracker do not return at the same time.
+* Trackers announce each other in hellos, notifications and replies.
 * Endpoints of removed nodes are dropped. Those given by the user are kept and tried last.
 * Up to :data:`ENDPOINTS_MAX` endpoints are known. Those given by the user are never dropped;
   learned ones are replaced by newer ones.
@@ -20,12 +23,16 @@ from __future__ import annotations
 import math
 import random as random_module
 import threading
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import field
+from typing import Any
 
 from tracker_raft.client.transport.breaker import Breaker
 from tracker_raft.config import Address, ClientConfig
 from tracker_raft.errors import BadRequest
+from tracker_raft.protocol import wire
+from tracker_raft.support.backoff import backoff_s
 from tracker_raft.support.net.dialling import is_number
 from tracker_raft.support.structs import dataclass
 
@@ -62,6 +69,7 @@ class Rotation:
         given = list(dict.fromkeys(given))
         if not 1 <= len(given) <= ENDPOINTS_MAX:
             raise BadRequest(f"{len(given)} trackers given, expected 1 to {ENDPOINTS_MAX}")
+        self._given = given
         self._config = config
         self._random = random
         self._lock = threading.Lock()
@@ -72,6 +80,16 @@ class Rotation:
         self._answered = False
         self._index = 0
         """Log index of the newest list of members."""
+        self.on_hello: Callable[[Mapping[str, Any]], None] = lambda hello: None
+        """The callback that gets the tracker's hello on each connection."""
+        self.on_learned: Callable[[list[Address]], None] = lambda addresses: None
+        """The callback that gets each announced list of trackers."""
+
+    def after_fork(self) -> Rotation:
+        """Return a rotation for a forked child, with the given trackers and the same callbacks."""
+        fresh = Rotation(self._given, self._config, self._random)
+        fresh.on_hello, fresh.on_learned = self.on_hello, self.on_learned
+        return fresh
 
     @property
     def in_use(self) -> Address | None:
@@ -98,10 +116,20 @@ class Rotation:
             awake = [e for e in order if e.rest_until <= now]
             for endpoint in awake:
                 if endpoint.breaker.admits(now):
-                    return self._enter(endpoint)
+                    return Choice(endpoint.address, endpoint.breaker.enter())
             if tried or not awake:
                 return None
-            return self._enter(min(awake, key=lambda e: e.breaker.retry_at or now))
+            soonest = min(awake, key=lambda e: e.breaker.retry_at or now)
+            return Choice(soonest.address, soonest.breaker.enter())
+
+    def pause_s(self, retries: int, now: float) -> float:
+        """Draw the pause before the next round of a call that has paused ``retries`` times.
+
+        Full jitter after M. Brooker, "Exponential Backoff And Jitter" (2015): of the variants
+        measured there it causes the least work and nearly the shortest time.
+        """
+        bound_s = backoff_s(retries, self._config.backoff_min_s, self._config.backoff_max_s)
+        return max(self._random.uniform(0.0, bound_s), self.wake_in_s(now))
 
     def wake_in_s(self, now: float) -> float:
         """Seconds until an endpoint is available again; 0 if one is."""
@@ -149,6 +177,30 @@ class Rotation:
             if endpoint := self._find(choice.address):
                 endpoint.breaker.abandoned(choice.probe)
 
+    def notified(self, message: wire.Message) -> None:
+        """Learn tracker addresses from a hello, or from a notification of new members."""
+        announced = message.get("ok")
+        if isinstance(announced, dict):
+            self.on_hello(announced)
+            self._announced(announced.get("trackers"), announced.get("members", 0))
+        else:
+            self.learn_from_reply(message)
+
+    def learn_from_reply(self, message: wire.Message) -> None:
+        """Learn the tracker addresses that a reply includes, if any."""
+        match message.get("trackers"):
+            case (int(index), tuple(trackers)):
+                self._announced(trackers, index)
+
+    def _announced(self, trackers: object, index: object) -> None:
+        """Call :meth:`learn` with what is valid of the values that a tracker sent."""
+        addresses = []
+        for text in trackers[:ENDPOINTS_MAX] if isinstance(trackers, tuple) else ():
+            with suppress(BadRequest):  # skip invalid addresses
+                addresses.append(Address.parse(str(text)))
+        self.learn(addresses, index if type(index) is int else 0)
+        self.on_learned(addresses)
+
     def learn(self, addresses: Collection[Address], index: int = 0) -> None:
         """Add endpoints that a tracker announced. In a full ring they replace other learned ones.
 
@@ -191,9 +243,6 @@ class Rotation:
 
     def _find(self, address: Address) -> _Endpoint | None:
         return next((e for e in self._ring if e.address == address), None)
-
-    def _enter(self, endpoint: _Endpoint) -> Choice:
-        return Choice(endpoint.address, endpoint.breaker.enter())
 
     def _move_on(self, endpoint: _Endpoint) -> None:
         if endpoint is self._current:

@@ -174,8 +174,8 @@ class TimeoutPolicy:
             self._slowest = _Lag(took_s, now_s + LAG_KEPT_S)
 
     def silence_s(self, call: Call, timeouts: Timeouts, election_timeout_s: float) -> float:
-        """Return how long a tracker may be silent before a ping: the time in ``timeouts``, shortened
-        if its election time-out is short."""
+        """Return how long a tracker may be silent before a ping: the time in ``timeouts``,
+        shortened if its election time-out is short."""
         usual_s = self._config.silence_s
         is_chosen = call.silence_s is not None or not isinstance(usual_s, DefaultSeconds)
         if is_chosen or timeouts.silence_s > usual_s:

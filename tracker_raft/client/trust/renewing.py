@@ -66,7 +66,7 @@ class CertificateRenewal:
         self._announced = b""
         """The value by which a tracker's hello last identified the valid certificate authorities. A
         renewal is due if this client knows others."""
-        requester.known_trackers.on_hello = self._greeted
+        requester.rotation.on_hello = self._greeted
         requester.renew = self._refused
 
     def _greeted(self, hello: Mapping[str, Any]) -> None:

@@ -10,7 +10,7 @@ import pytest
 from fake_tracker import FakeTracker
 from quick_client import client, publish
 
-from tracker_raft.client.transport import spans
+from tracker_raft.client.transport import requester
 from tracker_raft.errors import NotFound
 
 pytestmark = pytest.mark.full
@@ -26,7 +26,7 @@ def provider(monkeypatch: pytest.MonkeyPatch) -> Iterator[Any]:
     provider = TracerProvider()
     monkeypatch.setattr(trace, "get_tracer", provider.get_tracer)
     yield provider
-    del sys.modules[spans.LIBRARY]
+    del sys.modules[requester.TRACING_LIBRARY]
 
 
 def test_a_call_is_a_span_that_leads_to_the_logs(provider: Any) -> None:
@@ -49,5 +49,5 @@ def test_a_call_is_a_span_that_leads_to_the_logs(provider: Any) -> None:
     assert list(found) == ["p2p open_session", "p2p publish", "p2p lookup", "deploy"]
     calls = [span for span in found.values() if span.name != "deploy"]
     assert {span.parent.span_id for span in calls} == {outer.get_span_context().span_id}
-    assert found["p2p publish"].attributes == {spans.REQUEST: "1/1"}
+    assert found["p2p publish"].attributes == {requester.SPAN_REQUEST: "1/1"}
     assert found["p2p lookup"].status.status_code.name == "ERROR"

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tracker_raft.client.transport.breaker import Breaker, JitteredBackoff
+from tracker_raft.client.transport.breaker import Breaker
 from tracker_raft.client.transport.rotation import ENDPOINTS_MAX, Choice, Rotation
 from tracker_raft.config import Address, ClientConfig
 from tracker_raft.errors import BadRequest
@@ -94,8 +94,9 @@ def test_an_abandoned_probe_frees_its_place() -> None:
 @given(st.integers(0, 2**32))
 def test_backoff_is_jittered_below_a_bound_that_doubles(seed: int) -> None:
     """Broken: clients that lost a tracker together come back together, or never stop waiting."""
-    backoff = JitteredBackoff(0.01, 0.05, random.Random(seed))
-    waits = [backoff.next_s() for _ in range(6)]
+    config = ClientConfig(backoff_min_s=0.01, backoff_max_s=0.05)
+    rotation = Rotation([Address("127.0.0.1", 1)], config, random.Random(seed))
+    waits = [rotation.pause_s(retries, 0.0) for retries in range(6)]
     for wait, bound in zip(waits, [0.01, 0.02, 0.04, 0.05, 0.05, 0.05], strict=True):
         assert 0 <= wait <= bound
     assert len(set(waits)) > 1

@@ -16,7 +16,6 @@ from tracker_raft.client import tracker_client
 from tracker_raft.client.calls import membership, watch
 from tracker_raft.client.decoding import read_reply
 from tracker_raft.client.transport.call import Reply
-from tracker_raft.client.transport.known_trackers import KnownTrackers
 from tracker_raft.client.transport.requester import Requester
 from tracker_raft.client.transport.rotation import ENDPOINTS_MAX, Rotation
 from tracker_raft.client.trust import joining
@@ -315,7 +314,6 @@ def test_one_peer_that_cannot_be_one_costs_only_itself() -> None:
 def test_trackers_that_are_told_are_addresses_or_nothing(odd: Any) -> None:
     """Broken: a tracker makes its clients dial what is no address, or forget the ones given."""
     rotation = Rotation([HERE], ClientConfig(), random.Random(1))
-    known_trackers = KnownTrackers(rotation)
     for message in (
         {"trackers": odd},
         {"trackers": (odd, ("127.0.0.1:7002",))},
@@ -325,7 +323,7 @@ def test_trackers_that_are_told_are_addresses_or_nothing(odd: Any) -> None:
         {"ok": {"trackers": odd, "members": 2}},
         {"ok": {"trackers": (odd,) * 99, "members": odd}},
     ):
-        known_trackers.notified(message)
+        rotation.notified(message)
     assert HERE in rotation.addresses
     assert len(rotation.addresses) <= ENDPOINTS_MAX
     assert all(isinstance(one, Address) and one.port > 0 for one in rotation.addresses)
