@@ -1,9 +1,12 @@
 """Checks stored files while they are read, and repairs those that are damaged.
 
-A disk can rot, and a user can write through a hard link. So :class:`PublishedFile` reads a file
-piece by piece, and returns no byte of a piece whose hash is wrong. Everything that reads or copies
-from the store then follows one rule: it calls :func:`repair`, and :func:`with_repairs` limits how
-often.
+A disk can rot, and a user can write through a hard link. An open file reads the
+:class:`StoredPieces` through :mod:`.file`. The store copies and verifies whole files with
+:class:`PublishedFile`, which skips holes and uses several cores. Both hand out no byte of a piece
+that fails :func:`.pieces.check`.
+
+Everything that reads or copies from the store then follows one rule: it calls :func:`repair`, and
+limits how often.
 """
 
 from __future__ import annotations
@@ -12,12 +15,13 @@ import hashlib
 import logging
 import os
 from collections.abc import Callable
-from typing import Final, TypeVar
+from typing import Final, NamedTuple, TypeVar
 
 from peer.content.manifest import FileEntry
 from peer.content.pieces import HASH_BYTES
 from peer.files.holes import is_hole, zero_hash
 from peer.files.open_files import fill
+from peer.reading.pieces import check
 from peer.tasks.parallel import in_parallel
 from tracker_raft.errors import Damaged, LocalError, P2PError
 from tracker_raft.support.structs import dataclass
@@ -57,7 +61,7 @@ class PublishedFile:
     def read(self, fd: int, offset: int) -> memoryview:
         """Read and verify the piece that begins at ``offset``."""
         piece = memoryview(bytearray(self.length(offset)))
-        self._fill(fd, piece, offset)
+        StoredPieces(fd, self).read_piece(piece, offset)
         return piece
 
     def read_small(self, fd: int) -> memoryview:
@@ -68,8 +72,7 @@ class PublishedFile:
             raise DamagedFile(self) from error
         if len(data) < self.entry.size:  # the file is short, or only this read
             return self.read(fd, 0)
-        if hashlib.sha256(data).digest() != self.entry.hashes:
-            raise DamagedFile(self)
+        check(StoredPieces(fd, self), 0, hashlib.sha256(data).digest())
         return memoryview(data)
 
     def read_all(
@@ -87,14 +90,14 @@ class PublishedFile:
         found = os.fstat(fd)
         if found.st_size != size:
             raise DamagedFile(self)
-        sparse = found.st_blocks * 512 < size
+        sparse, stored = found.st_blocks * 512 < size, StoredPieces(fd, self)
 
         def read_batch(start: int) -> int:
             end, buffer = min(start + step, size), memoryview(bytearray(self.length(start)))
             for offset in range(start, end, self.piece_bytes):
                 piece = buffer[: self.length(offset)]
-                if not (sparse and self._is_published_hole(fd, offset)):
-                    self._fill(fd, piece, offset)
+                if not (sparse and stored.is_published_hole(offset)):
+                    stored.read_piece(piece, offset)
                     take(piece, offset)
             return end - start
 
@@ -104,21 +107,35 @@ class PublishedFile:
         threads, starts = min(os.cpu_count() or 1, THREADS_MAX), range(0, size, step)
         in_parallel("store-hash", read_batch, starts, progress, threads=threads)
 
-    def _is_published_hole(self, fd: int, offset: int) -> bool:
-        length = self.length(offset)
-        return is_hole(fd, offset, length) and self._hash(offset) == zero_hash(length)
 
-    def _fill(self, fd: int, piece: memoryview, offset: int) -> None:
+class StoredPieces(NamedTuple):
+    """Gives the bytes and the piece hashes of an open file of the store. It implements
+    :class:`~peer.reading.pieces.Pieces`."""
+
+    fd: int
+    file: PublishedFile
+
+    def fill(self, view: memoryview, position: int) -> None:
         try:
-            fill(fd, piece, offset)
+            fill(self.fd, view, position)
         except (OSError, LocalError) as error:
-            raise DamagedFile(self) from error
-        if hashlib.sha256(piece).digest() != self._hash(offset):
-            raise DamagedFile(self)
+            raise self.changed() from error
 
-    def _hash(self, offset: int) -> bytes:
-        start = offset // self.piece_bytes * HASH_BYTES
-        return self.entry.hashes[start : start + HASH_BYTES]
+    def hash_at(self, position: int) -> bytes:
+        start = position // self.file.piece_bytes * HASH_BYTES
+        return self.file.entry.hashes[start : start + HASH_BYTES]
+
+    def changed(self) -> DamagedFile:
+        return DamagedFile(self.file)
+
+    def read_piece(self, piece: memoryview, start: int) -> None:
+        """Fill ``piece`` with the whole piece that begins at ``start``, and verify it."""
+        self.fill(piece, start)
+        check(self, start, hashlib.sha256(piece).digest())
+
+    def is_published_hole(self, start: int) -> bool:
+        length = self.file.length(start)
+        return is_hole(self.fd, start, length) and self.hash_at(start) == zero_hash(length)
 
 
 def with_repairs(

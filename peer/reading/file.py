@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 import threading
-from functools import partial
 from typing import Final, Protocol, Self
 
-from peer.reading.checked_file import HEALS_MAX, with_repairs
+from peer.reading.checked_file import HEALS_MAX
 from peer.reading.pieces import PieceReader, Pieces
 from peer.tasks import Cancel
 from peer.transfer.download.arriving import ReadAhead
@@ -33,7 +32,9 @@ class FileSource(Protocol):
     size: int
     piece_bytes: int
     is_complete: bool = False
-    """Whether all pieces are there."""
+    """Whether all pieces are there, so that one read may take several."""
+    replacements_max: int = REPLACEMENTS_MAX
+    """How often one read of a file that was opened in this source may change its source."""
 
     def pieces(self, position: int, wanted: int, cancel: Cancel) -> Pieces:
         """Wait for the piece at ``position``. The ``wanted`` bytes from there on are read soon."""
@@ -41,7 +42,7 @@ class FileSource(Protocol):
 
     def replacement(self, error: P2PError, cancel: Cancel) -> FileSource:
         """Return the source in which to go on after a read has failed with ``error``, or raise if
-        there is none. This source is closed afterwards."""
+        there is none. This source is closed afterwards, unless it returns itself."""
         raise error
 
     def confirm(self, cancel: Cancel) -> None:
@@ -72,7 +73,7 @@ class VerifiedFile:
 
     def __init__(self, source: FileSource, cancel: Cancel | None = None) -> None:
         self.size = source.size
-        self._source = source
+        self._source, self._replacements_max = source, source.replacements_max
         self._pieces, self._ahead = PieceReader(source.size, source.piece_bytes), ReadAhead()
         self._left = Cancel() if cancel is None else Cancel(cancel)
         self._lock = threading.Lock()
@@ -88,21 +89,24 @@ class VerifiedFile:
             wanted = min(self._ahead.wanted(position, count), self.size - position)
             ambient = interrupting()
             cancel = self._left if ambient is None else Cancel(self._left, ambient)
-            read = partial(self._read, position, count, wanted, cancel)
-            replace = partial(self._replace, cancel)
-            return with_repairs(read, replace, errors=(P2PError,), times=REPLACEMENTS_MAX)
-
-    def _read(self, position: int, count: int, wanted: int, cancel: Cancel) -> memoryview:
-        self._check_open()
-        pieces = self._source.pieces(position, wanted, cancel)
-        read = self._pieces.read_run if self._source.is_complete else self._pieces.read
-        return read(pieces, position, count)
+            replacements = 0
+            while True:
+                try:
+                    self._check_open()
+                    source = self._source
+                    read = self._pieces.read_run if source.is_complete else self._pieces.read
+                    return read(source.pieces(position, wanted, cancel), position, count)
+                except P2PError as error:
+                    if (replacements := replacements + 1) > self._replacements_max:
+                        raise
+                    self._replace(cancel, error)
 
     def _replace(self, cancel: Cancel, error: P2PError) -> None:
         self._check_open()
         before, self._source = self._source, self._source.replacement(error, cancel)
-        before.leave(complete=False)
-        before.close()
+        if before is not self._source:
+            before.leave(complete=False)
+            before.close()
 
     def _check_open(self) -> None:
         if self._left.is_set():

@@ -36,6 +36,13 @@ class Pieces(Protocol):
         """Return the error to raise when the file's bytes do not match their hashes."""
 
 
+def check(file: Pieces, start: int, digest: bytes) -> None:
+    """Raise unless ``digest`` is the hash of the piece that begins at ``start``. Every piece that
+    is read passes here before its bytes leave."""
+    if digest != file.hash_at(start):
+        raise file.changed()
+
+
 class Budget:
     """The memory that all readers together may use for whole pieces. Any thread."""
 
@@ -108,8 +115,7 @@ class PieceReader:
         run = memoryview(self._free_buffer())[:length]
         file.fill(run, start)
         for offset in range(0, length, step):
-            if hashlib.sha256(run[offset : offset + step]).digest() != file.hash_at(start + offset):
-                raise file.changed()
+            check(file, start + offset, hashlib.sha256(run[offset : offset + step]).digest())
         self._start, self._piece = start, run
         return run[inside : inside + count]
 
@@ -136,8 +142,7 @@ class PieceReader:
             file.fill(chunk, start + offset)
             state.update(chunk)
             states.append(state.copy())
-        if state.digest() != file.hash_at(start):
-            raise file.changed()
+        check(file, start, state.digest())
         self._start, self._states = start, states
         if len(buffer) == length:
             self._piece = buffer

@@ -6,12 +6,10 @@ import os
 from collections.abc import Callable
 from concurrent.futures import Future
 from contextlib import suppress
-from typing import Any, NamedTuple
+from typing import Any
 
-from peer.content.pieces import HASH_BYTES
-from peer.files.open_files import fill
 from peer.files.scan import SourceFile
-from peer.reading.checked_file import DamagedFile, PublishedFile
+from peer.reading.checked_file import PublishedFile, StoredPieces
 from peer.reading.file import FileSource
 from peer.reading.pieces import Pieces
 from peer.tasks import Cancel, result_of
@@ -38,27 +36,6 @@ def open_stored(source: SourceFile) -> int | None:
         os.close(fd)
         return None
     return fd
-
-
-class StoredPieces(NamedTuple):
-    """Gives the bytes and the piece hashes of an open file of the store. It implements
-    :class:`~peer.reading.pieces.Pieces`."""
-
-    fd: int
-    file: PublishedFile
-
-    def fill(self, view: memoryview, position: int) -> None:
-        try:
-            fill(self.fd, view, position)
-        except (OSError, LocalError) as error:
-            raise self.changed() from error
-
-    def hash_at(self, position: int) -> bytes:
-        start = position // self.file.piece_bytes * HASH_BYTES
-        return self.file.entry.hashes[start : start + HASH_BYTES]
-
-    def changed(self) -> DamagedFile:
-        return DamagedFile(self.file)
 
 
 class StoredSource(FileSource):

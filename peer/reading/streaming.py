@@ -23,7 +23,7 @@ from peer.fetching.fetcher import Fetcher
 from peer.progress import Fetched, Progress
 from peer.reading.file_object import SeekableFile, VersionFile, buffered
 from peer.reading.interfaces import HostFiles
-from peer.reading.window import INCOMPLETE, WindowFile
+from peer.reading.window import INCOMPLETE, WindowFile, open_window
 from peer.tasks.foreign import cancelled_after
 from peer.transfer.download.downloader import Cancelled, NoSource
 from peer.transfer.download.request import FetchRequest, ResolvedRequest
@@ -101,7 +101,7 @@ def _stream(
     sources, first = fetcher.sources, sent.position
 
     def direct(silent_s: float = 0.0) -> SeekableFile:
-        return WindowFile(sources, sources.after_agent(request, silent_s), path, manifest)
+        return open_window(sources, sources.after_agent(request, silent_s), path, manifest)
 
     def copy(file: VersionFile) -> None:
         with closing(file):

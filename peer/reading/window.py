@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import glob
 import os
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from dataclasses import replace
 from typing import Final
 
@@ -16,8 +16,9 @@ from peer.content.manifest import Manifest
 from peer.fetching.sources import Sources
 from peer.files.destination import free_bytes
 from peer.files.store import PieceFiles
-from peer.reading.file_object import SeekableFile
-from peer.reading.pieces import PieceReader
+from peer.reading.file import FileSource, VerifiedFile
+from peer.reading.file_object import FileObject
+from peer.reading.pieces import Pieces
 from peer.support.scratch import scratch_directory
 from peer.tasks import Cancel, Scope
 from peer.transfer.download.arriving import ArrivingFile, Demand, arrived_store
@@ -43,14 +44,25 @@ class _Once(Demand):
         raise Cancelled("the file was read, and is not kept")
 
 
-class WindowFile(SeekableFile):
-    """The file ``path`` of a version, for one thread that only reads and seeks forward. The caller
-    passes the ``manifest`` if it has that. The token of ``request`` ends all waits."""
+class WindowFile(FileObject):
+    """A file of :func:`open_window`. Its download reports the progress."""
+
+
+def open_window(
+    sources: Sources, request: ResolvedRequest, path: str, manifest: Manifest | None
+) -> WindowFile:
+    """Open the file ``path`` of a version, for one thread that only reads and seeks forward. The
+    caller passes the ``manifest`` if it has that. The token of ``request`` ends all waits."""
+    return WindowFile(VerifiedFile(_WindowSource(sources, request, path, manifest)))
+
+
+class _WindowSource(FileSource):
+    """A download of its own, whose window follows the reader."""
 
     def __init__(
         self, sources: Sources, request: ResolvedRequest, path: str, manifest: Manifest | None
     ) -> None:
-        super().__init__()
+        self._ends = ExitStack()
         try:
             self._begin(sources, request, path, manifest)
         except BaseException:
@@ -77,22 +89,20 @@ class WindowFile(SeekableFile):
         scope.spawn("peer-stream", download.run)
         self._place = arrived_store(download, None, demand, scope.cancel).part / path
         self._file = file = ArrivingFile(download, path, demand=demand)
-        self.size, self._pieces = file.size, PieceReader(file.size, file.piece_bytes)
-        self._ends.callback(self._pieces.close)
+        self.size, self.piece_bytes = file.size, file.piece_bytes
         room = min(free_bytes(directory) // FREE_PARTS, WINDOW_BYTES_MAX)
         self._window, self._moves_at = max(room, file.piece_bytes), 0
 
-    def _read(self, view: memoryview) -> int:
-        if (position := self._position) >= self.size:
-            return 0
+    def pieces(self, position: int, wanted: int, cancel: Cancel) -> Pieces:
         if position >= self._moves_at:  # in steps, so that the peers get long runs
             self._free_before(position - position % self._file.piece_bytes)
             self._file.request(position, self._window)
             self._moves_at = position + self._window // 4
         self._file.wait_for(position, cancel=self._cancel)
-        data = self._pieces.read(self._file, position, len(view))
-        view[: len(data)] = data
-        return len(data)
+        return self._file
+
+    def close(self) -> None:
+        self._ends.close()
 
     def _free_before(self, position: int) -> None:
         with suppress(OSError):  # the file then takes its whole size

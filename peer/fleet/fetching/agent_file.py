@@ -1,4 +1,7 @@
-"""Reads one file of a content through this machine's agent, as a file object."""
+"""Reads one file of a content through this machine's agent, as a file object.
+
+The agent sends it from a :class:`~peer.reading.file.VerifiedFile`, so it is not hashed again here.
+"""
 
 from __future__ import annotations
 

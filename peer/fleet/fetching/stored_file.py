@@ -9,24 +9,29 @@ from __future__ import annotations
 
 import io
 import os
-from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from peer.fleet.agent_socket import events
 from peer.fleet.agent_socket.connection import AgentFailed, LocalAgent
 from peer.fleet.store import ContentStore
-from peer.reading.checked_file import DamagedFile, PublishedFile, repair, with_repairs
-from peer.reading.pieces import PieceReader
-from peer.reading.sources import StoredPieces
+from peer.reading.checked_file import (
+    HEALS_MAX,
+    DamagedFile,
+    PublishedFile,
+    StoredPieces,
+    repair,
+    with_repairs,
+)
+from peer.reading.file import FileSource, VerifiedFile
+from peer.reading.pieces import Pieces
+from peer.tasks import Cancel
 from peer.transfer.download.arriving import file_number
 from tracker_raft.errors import LocalError, P2PError
 
 if TYPE_CHECKING:
     from _typeshed import WriteableBuffer
-
-T = TypeVar("T")
 
 _FLAGS = os.O_RDONLY | os.O_NOFOLLOW | os.O_CLOEXEC
 
@@ -43,15 +48,15 @@ class StoredFileReader(io.FileIO):
         """Open the file ``path`` of a stored content. ``agent`` is the store itself if no agent
         runs. If the store lacks the file, this raises :class:`AgentFailed` or :class:`OSError`, and
         without an agent :class:`NotFound`."""
-        self._agent, self._content, self._path = agent, content, path
         if isinstance(agent, ContentStore):
             place, self._file = _file_in(agent, content, path)
         else:
             found = agent.stored_file(content, path)
             place, self._file = found.place, PublishedFile(found.entry, found.piece_bytes)
-        self._pieces = PieceReader(self._file.entry.size, self._file.piece_bytes)
         super().__init__(os.open(place, _FLAGS), "rb")
-        self._fd = super().fileno()
+        stored = StoredPieces(super().fileno(), self._file)
+        self._source = _DescriptorSource(stored, agent, content, path)
+        self._verified = VerifiedFile(self._source)
         self._all_hashed = False
 
     def fileno(self) -> int:
@@ -60,7 +65,9 @@ class StoredFileReader(io.FileIO):
         fd, position = super().fileno(), self.tell()
         if not self._all_hashed:
             try:
-                self._with_repairs(lambda: self._file.read_all(fd))
+                with_repairs(
+                    lambda: self._file.read_all(fd), self._source.repair, errors=(DamagedFile,)
+                )
             finally:
                 self.seek(position)  # the search for holes moves it
             self._all_hashed = True
@@ -68,10 +75,7 @@ class StoredFileReader(io.FileIO):
 
     def readinto(self, buffer: WriteableBuffer) -> int:
         view, position = memoryview(buffer).cast("B"), self.tell()
-        if position >= self._file.entry.size:
-            return 0
-        stored = StoredPieces(self._fd, self._file)
-        data = self._with_repairs(lambda: self._pieces.read(stored, position, len(view)))
+        data = self._verified.read(position, len(view))
         view[: len(data)] = data
         self.seek(position + len(data))
         return len(data)
@@ -89,13 +93,30 @@ class StoredFileReader(io.FileIO):
 
     def close(self) -> None:
         if not self.closed:
-            self._pieces.close()
+            self._verified.close()
         super().close()
 
-    def _with_repairs(self, read: Callable[[], T]) -> T:
-        return with_repairs(read, self._repair, errors=(DamagedFile,))
 
-    def _repair(self, damage: P2PError) -> None:
+class _DescriptorSource(FileSource):
+    """A stored file behind a descriptor that the program may hold, and that the caller closes. So a
+    repair changes the file behind that descriptor, and the source stays."""
+
+    replacements_max = HEALS_MAX
+
+    def __init__(
+        self, stored: StoredPieces, agent: LocalAgent | ContentStore, content: bytes, path: str
+    ) -> None:
+        self.size, self.piece_bytes = stored.file.entry.size, stored.file.piece_bytes
+        self._stored, self._agent, self._content, self._path = stored, agent, content, path
+
+    def pieces(self, position: int, wanted: int, cancel: Cancel) -> Pieces:
+        return self._stored
+
+    def replacement(self, error: P2PError, cancel: Cancel) -> FileSource:
+        self.repair(error)
+        return self
+
+    def repair(self, damage: P2PError) -> None:
         is_alone = isinstance(self._agent, ContentStore)
         repair(
             damage,
@@ -111,7 +132,7 @@ class StoredFileReader(io.FileIO):
             store = self._agent
         else:
             store = ContentStore(Path(str(self._agent.about().get("store"))))
-        store.check([self._file])
+        store.check([self._stored.file])
 
     def _replace(self) -> None:
         """Have the agent fetch the file, and put the new one behind the descriptor."""
@@ -122,8 +143,8 @@ class StoredFileReader(io.FileIO):
         with suppress(AgentFailed, FileNotFoundError):  # it has left again: the next read tells
             fd = os.open(agent.stored_file(self._content, self._path).place, _FLAGS)
             try:
-                os.lseek(fd, self.tell(), os.SEEK_SET)
-                os.dup2(fd, self._fd, inheritable=False)
+                os.lseek(fd, os.lseek(self._stored.fd, 0, os.SEEK_CUR), os.SEEK_SET)
+                os.dup2(fd, self._stored.fd, inheritable=False)
             finally:
                 os.close(fd)
 
