@@ -7,7 +7,7 @@ To learn how it works, read these five files first:
 2. ``transfer/swarm/scheduler.py`` decides which piece to request from which peer.
 3. ``files/store.py`` verifies each piece, and then writes it.
 4. ``transfer/upload/seeder.py`` serves pieces to other peers.
-5. ``node.py`` puts a :class:`Peer` together.
+5. ``assembly.py`` puts a :class:`Peer` together.
 
 Programs use it like this::
 
@@ -29,7 +29,7 @@ Read the core in this order, from the lowest layer up:
 * :mod:`.transfer` moves pieces between peers.
 * :mod:`.fetching` resolves a name and chooses where its bytes come from.
 * :mod:`.reading` reads verified parts of files for ``peer.open`` and the gateways.
-* :mod:`.node` puts a :class:`Peer` together.
+* :mod:`.node` has :class:`Peer` and its methods. :mod:`.assembly` builds and closes its parts.
 * :mod:`.api` has :func:`share`, :func:`fetch` and the other functions. :mod:`.following` keeps a
   destination at the newest version.
 * :mod:`.async_peer` has :class:`AsyncPeer`, for asyncio.

@@ -1,4 +1,4 @@
-"""Builds a :class:`Peer` from its parts, and defines its public methods.
+"""Defines :class:`Peer` and its public methods. :mod:`peer.assembly` builds and closes its parts.
 
 ::
 
@@ -10,42 +10,40 @@
 from __future__ import annotations
 
 import dataclasses
-import functools
 import glob
 import os
 import secrets
 import threading
 from collections.abc import Callable, Collection, Sequence
-from contextlib import closing, nullcontext
+from contextlib import nullcontext
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, BinaryIO, Final, NoReturn, Self, TypeVar, cast
+from typing import TYPE_CHECKING, BinaryIO, NoReturn, Self
 
+from peer.assembly import Parts, follower_for
 from peer.content.file_filter import patterns_of
 from peer.content.manifest import Manifest
-from peer.fetching.cancelling import cancellable, either
+from peer.fetching.calls import ends_at_close, text_of
+from peer.fetching.cancelling import cancellable
 from peer.fetching.fetcher import Fetcher
 from peer.fetching.left_partials import clear_left_partials
-from peer.fetching.resolver import Resolved, Resolver
-from peer.fetching.sources import Sources, is_limited
+from peer.fetching.resolver import Resolved
+from peer.fetching.sources import Sources
 from peer.files import scan
 from peer.files.listing import list_path
 from peer.files.resume import LocalPieces
 from peer.files.selection import Selection
 from peer.files.shareable import check_each
-from peer.fleet.delta.host_store import HostStore
-from peer.fleet.fetching.bad_releases import has_halted, warn_of_bad_release
+from peer.fleet.calls import FleetCalls
+from peer.fleet.fetching.bad_releases import warn_of_bad_release
 from peer.fleet.fetching.host import Host
 from peer.fleet.fetching.source import AgentAndStore
-from peer.fleet.following import fork_hooks  # noqa: F401 it registers them before the program's
 from peer.following.follower import Following
 from peer.limits import PeerLimits
-from peer.origins.source import OriginSource
+from peer.origins.calls import OriginCalls
 from peer.progress import Fetched, Progress
-from peer.support.collector import close_outside_collector
-from peer.support.counters import FetchCounters
 from peer.support.lifetime import managed
-from peer.tasks import Cancel, Scope
-from peer.trackers import Trackers, adapted, native
+from peer.tasks import Scope
+from peer.trackers import Trackers, native
 from peer.transfer.announce.file_monitor import INTERVAL_S
 from peer.transfer.announce.lease import LEASE_S
 from peer.transfer.announce.other_seeders import COPIES_POLL_S, await_copies
@@ -56,24 +54,13 @@ from peer.transfer.announce.publishing import (
     shared_by,
     version_meant,
 )
-from peer.transfer.announce.service import SharingService
-from peer.transfer.announce.tracker_location import TrackerLocation
-from peer.transfer.announce.trackers import may_read
 from peer.transfer.download.downloader import Download, DownloadOptions
-from peer.transfer.download.pool import PeerPool
 from peer.transfer.download.request import FetchRequest, ResolvedRequest, until
-from peer.transfer.protocol.replies import asked_text
-from peer.transfer.protocol.tls import PeerTls
 from tracker_raft.client import TrackerClient
 from tracker_raft.client.references import Reference, record_of, reference_of
-from tracker_raft.client.tracker_client import (
-    AddressesOrCluster,
-    addresses_and_identity,
-    selecting,
-)
+from tracker_raft.client.tracker_client import AddressesOrCluster, addresses_and_identity, selecting
 from tracker_raft.config import Address
-from tracker_raft.errors import BadRequest, P2PError
-from tracker_raft.fleet.client.calls.copies import VersionCopies
+from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.commands import (
     FileRecord,
     check_new_name,
@@ -82,60 +69,18 @@ from tracker_raft.protocol.commands import (
     parse_content_hex,
 )
 from tracker_raft.protocol.meta import Meta
-from tracker_raft.settings import (
-    NO_AGENT,
-    PieceEncryption,
-    Settings,
-    pieces_of,
-    trackers_meant,
-)
-from tracker_raft.support.arguments import (
-    Duration,
-    Rate,
-    Selector,
-    as_text,
-    checked,
-    checked_methods,
-    in_seconds,
-)
+from tracker_raft.settings import NO_AGENT, Settings, pieces_of, trackers_meant
+from tracker_raft.support.arguments import Duration, Rate, checked, checked_methods, in_seconds
 from tracker_raft.support.awaiting import Polls, run_polls
 from tracker_raft.support.member_groups import grouped
 from tracker_raft.support.system.cancel import interrupted_by, interrupting
 from tracker_raft.support.system.this_machine import host_name
 
 if TYPE_CHECKING:
-    from peer.fleet.pushing import Pushed
-    from peer.fleet.store import ContentStore
-    from peer.following.options import HasHalted
-    from peer.origins.fetching import Read
     from peer.reading.file_object import VersionFile
     from peer.reading.index import Index
     from peer.reading.opening import Opener
-    from peer.transfer.monitoring import PeerMonitoring
     from tracker_raft.support.http.port import Handler
-
-_Method = TypeVar("_Method", bound=Callable[..., Any])
-
-_CALLBACKS: Final = frozenset({"progress", "on_start", "on_manifest"})
-"""The arguments that name a function for which the call waits."""
-
-
-def _ends_at_close(*, has_token: bool = False) -> Callable[[_Method], _Method]:
-    """Make a method of :class:`Peer` one of the calls that its close ends. The close interrupts
-    it, unless it ``has_token`` of its own, and so decides what is interrupted."""
-
-    def decorate(method: _Method) -> _Method:
-        @functools.wraps(method)
-        def call(self: Peer, /, *arguments: Any, **named: Any) -> Any:
-            work = self._fetcher.work
-            for name in _CALLBACKS.intersection(named):
-                named[name] = None if named[name] is None else work.callback(named[name])
-            with work.call() if has_token else work.interruptible_call():
-                return method(self, *arguments, **named)
-
-        return cast(_Method, call)
-
-    return decorate
 
 
 @grouped(
@@ -150,7 +95,7 @@ def _ends_at_close(*, has_token: bool = False) -> Callable[[_Method], _Method]:
 )
 @checked_methods
 @managed
-class Peer:
+class Peer(FleetCalls, OriginCalls):
     """A peer that shares and fetches any number of versions.
 
     Applications use these calls::
@@ -244,7 +189,7 @@ class Peer:
         origins: Sequence[str] | None = None,
         signed_by: str | Sequence[str] = (),
     ) -> None:
-        self.id = check_peer(peer_id) if peer_id is not None else _new_peer_id()
+        peer_id = check_peer(peer_id) if peer_id is not None else _new_peer_id()
         source = trackers
         trackers, identity = addresses_and_identity(trackers, identity)
         trackers = () if client is not None and trackers is None else trackers
@@ -263,74 +208,35 @@ class Peer:
             agent=NO_AGENT if agent is False else agent if isinstance(agent, str) else None,
             origins=None if origins is None else tuple(origins),
         )
+        parts = self._parts = Parts(
+            peer_id,
+            meant,
+            usual_agent=usual_agent,
+            client=client,
+            # A forked child builds the peer again, from addresses.
+            options_for=lambda made: self._selecting or selecting(source, made),
+            limits=limits,
+            lease_s=lease_s,
+            watch_s=watch_s,
+            http=http,
+            signed_by=signed_by,
+        )
+        self.id = parts.id
         self.zone = meant.zone
         self.settings = meant
         """Internal: the settings in force for this peer. An agent takes its switch commands from
         them."""
-        self.scope = Scope()
+        self.scope = parts.scope
         """Internal: the scope that owns the threads of this peer."""
-        limits, self._fetches = _with_rates(limits or PeerLimits(), meant), FetchCounters()
-        self._owns_trackers, self._process = client is None, os.getpid()
-        self.trackers = adapted(TrackerClient(settings=meant) if client is None else client)
+        self.trackers = parts.trackers
         """Internal: the client for the trackers, adapted to one interface whatever the type of
         ``client``."""
-        if client is None:  # a forked child builds the peer again, from addresses
-            self.trackers._selecting = self._selecting or selecting(source, self.trackers)
-        self._selecting = self.trackers._selecting
-        asked = self.trackers  # a reference to this peer would keep it from being collected
-        location = TrackerLocation(asked.configured, lambda: asked.endpoints)
-        try:
-            tls = self._tls = _identity_of(self.trackers, meant.pieces)
-            self.id = _own_id(self.id, tls)
-            self._service = SharingService(
-                self.trackers,
-                self.id,
-                meant,
-                location,
-                self.scope,
-                limits=limits,
-                lease_s=in_seconds(lease_s),
-                watch_s=in_seconds(watch_s),
-                other_bases=functools.partial(
-                    HostStore, meant.agent, functools.partial(may_read, asked)
-                ),
-                tls=tls,
-            )
-            self._monitoring = None if http is None else self._serve_http(http)
-        except P2PError:
-            self.scope.close()
-            self._close_trackers()
-            raise
-        host = self.host = Host(meant.agent, self.trackers, usual_agent)
-        self._resolver = Resolver(self.trackers, signed_by, host, self.scope)
-        local = self._local = AgentAndStore(host, meant.agent, self.trackers, is_limited(limits))
-        self._origins = OriginSource(self.trackers, meant.origins, self._service, local, self.scope)
-        sources = self.sources = Sources(
-            self.id,
-            meant,
-            limits,
-            self.trackers,
-            location,
-            tls,
-            self._service,
-            self._fetches,
-            PeerPool(limits, tls),
-            host,
-            local,
-            self._origins,
-        )
-        self._fetcher = Fetcher(self._resolver, sources)
-        self._openers: dict[int, Opener] = {}
+        self.host = parts.host
+        self.sources = parts.fetcher.sources
+        self._service, self._fetcher, self._origins = parts.service, parts.fetcher, parts.origins
+        self._selecting = parts.trackers._selecting
 
-    def _serve_http(self, bind: str) -> PeerMonitoring:
-        # Imported here: it loads libraries that others do not need.
-        from peer.transfer.monitoring import PeerMonitoring
-
-        return PeerMonitoring(
-            bind, self._service, self._fetches, self.trackers.identity, self.scope
-        )
-
-    @_ends_at_close()
+    @ends_at_close()
     def share(
         self,
         path: str | os.PathLike[str],
@@ -416,7 +322,7 @@ class Peer:
         )
         return shared_by(self._service, holder, record, Path(path), address)
 
-    @_ends_at_close()
+    @ends_at_close()
     def share_each(
         self,
         directory: str | os.PathLike[str],
@@ -488,124 +394,7 @@ class Peer:
             for record, place in zip(records, inside, strict=True)
         ]
 
-    @_ends_at_close(has_token=True)
-    def push(
-        self,
-        path: str | os.PathLike[str] | None,
-        name: Reference | None = None,
-        *,
-        tag: str | Sequence[str] | None = None,
-        meta: Meta | None = None,
-        copies: int | None = None,
-        on: Selector | None = None,
-        follow_links: bool = False,
-        rehash: bool = False,
-        include: str | Sequence[str] = (),
-        exclude: str | Sequence[str] = (),
-        allow_empty: bool = False,
-        anew: bool = False,
-        ask_hosts: bool = False,
-        wait: bool = False,
-        undo_on_failure: bool = False,
-        keep: int | None = None,
-        base: Reference | None = None,
-        remove: str | Sequence[str] = (),
-        expect: int | None = None,
-        replace: bool = False,
-        progress: Callable[[VersionCopies], object] | None = None,
-        deadline_s: Duration | None = None,
-        cancel: threading.Event | None = None,
-    ) -> Pushed:
-        """Publish a file or directory as a new version that agents keep.
-
-        The version appears, and its tags move, only after the agents have verified and synced their
-        copies. The trackers replace copies that are lost later.
-
-        Args:
-            path: The file or directory.
-            name: The name to publish. The default is the last segment of the path. ``NAME@vN``
-                restores the copies of that version.
-            tag: A tag to move to the version, or a list of tags.
-            meta: Your own facts about the version, such as ``{"step": 120}``. They become text.
-                Unchanged files with other metadata make a new version.
-            copies: How many agents keep the version. None means two on other hosts, or as many as
-                exist, or else the agent of this machine. A ``base`` of this name may raise that.
-            on: Labels that those agents must have, as ``{"zone": "a"}`` or ``"zone=a"``.
-            follow_links: Publish the targets of symlinks instead of the symlinks.
-            rehash: Hash every file again, and ignore the hash cache.
-            include: Take only the matching files of a directory. One pattern or a list, such as
-                ``"*.json"``.
-            exclude: Leave out the matching files, in addition to those that ``.p2pignore`` names.
-            allow_empty: Let a directory without files replace a placed version.
-            anew: Push these files even though a later push has overtaken them.
-            ask_hosts: Push even if the hosts are expected to refuse the signer, and let them
-                decide.
-            wait: Also wait until the hosts of each placement that the push moved run the version.
-            undo_on_failure: With ``wait``: if the release of this push halts, go back to the last
-                good version, wait for the hosts, and then raise :class:`NotRolledOut`.
-            keep: From now on, keep this many of the name's newest versions, besides tagged ones
-                and those that an undo needs. 0 returns to the retention of the cluster.
-            base: A directory's version to build on, as ``NAME@TAG``. The files of ``path`` are
-                added to it, or replace its files. ``path`` may be None, and ``name`` defaults to
-                its name.
-            remove: With ``base``: drop its matching files. One pattern or a list.
-            expect: Raise :class:`Conflict` unless the first tag, or else the name, is at this
-                version. 0 expects none.
-            replace: With ``base``: the tags may lose files that they had at the first try.
-            progress: Receives the state of the copies.
-            deadline_s: Fail after this time in total, including ``wait``. None sets no limit.
-            cancel: Set this event from another thread to stop the call.
-
-        Returns:
-            A :class:`Pushed`, with the ``record`` of the version and its ``holders``.
-
-        Raises:
-            BadRequest: An argument is invalid.
-            NotPushed: Agents are missing, failed or took too long; the files changed; or ``wait``
-                has no placement to wait for. No tag has moved.
-            NotRolledOut: The push succeeded, but not all hosts run the version.
-            Conflict: A later push has overtaken this one, or changed the same path of ``base``.
-            LocalError: The files cannot be read, or the peer cannot listen.
-            Cancelled: ``cancel`` was set.
-            Unavailable: No tracker answered, or the cluster has no leader.
-            OutcomeUnknown: The reply was lost, so the change may have happened.
-
-        Example:
-            >>> with peer.Peer() as one:
-            ...     one.push("model.bin", "models/c", tag="stable", meta={"step": 120})
-        """
-        from peer.fleet.pushing import Push, PushRequest  # most programs push nothing
-        from peer.fleet.pushing.request import default_name, path_of
-
-        base = None if base is None else reference_of(base)
-        request = PushRequest(
-            path_of(path, base),
-            default_name(path, base) if name is None else reference_of(name),
-            tag,
-            copies,
-            None if on is None else as_text(on),
-            follow_links,
-            rehash,
-            Selection(include, exclude),
-            allow_empty,
-            anew,
-            ask_hosts,
-            wait,
-            meta=meta,
-            undo_on_failure=undo_on_failure,
-            keep=keep,
-            base=base,
-            remove=remove,
-            expect=expect,
-            replace=replace,
-        )
-        terms = self, request, self.settings.agent, in_seconds(deadline_s)
-        with either(cancel, self._closing) as stop, closing(Push(*terms, stop)) as job:
-            pushed = job.run(on_copies=progress)
-            job.log_misfit()
-            return job.wait(pushed) if wait else pushed
-
-    @_ends_at_close()
+    @ends_at_close()
     def serve(
         self, scanned: scan.Scanned, on_withdrawn: Callable[[str], object] | None = None
     ) -> None:
@@ -613,7 +402,7 @@ class Peer:
         :meth:`share`. Raises what trackers raise; it is then not served, unless it was before."""
         self._service.serve(scanned, on_withdrawn)
 
-    @_ends_at_close()
+    @ends_at_close()
     def listen(self) -> Address:
         """Start serving, which :meth:`share` does by itself. Returns the address that is announced.
         Raises :class:`LocalError`, and :class:`BadRequest` if other peers could not connect."""
@@ -622,8 +411,8 @@ class Peer:
     def add_pages(self, handle: Handler) -> None:
         """Let ``handle`` answer the requests at :attr:`http` that are for neither metrics nor
         health."""
-        if self._monitoring is not None:
-            self._monitoring.add_pages(handle)
+        if self._parts.monitoring is not None:
+            self._parts.monitoring.add_pages(handle)
 
     def unlisted(self) -> Collection[bytes]:
         """Internal: the served contents that the trackers may not list."""
@@ -633,7 +422,7 @@ class Peer:
         """Stop serving a content."""
         self._service.withdraw(content)
 
-    @_ends_at_close()
+    @ends_at_close()
     def wait_for_copies(
         self,
         content: Reference | bytes,
@@ -695,7 +484,7 @@ class Peer:
         )
         return (yield from work.polls(polls))
 
-    @_ends_at_close(has_token=True)
+    @ends_at_close(has_token=True)
     def fetch(
         self,
         name_or_id: Reference | bytes,
@@ -787,7 +576,7 @@ class Peer:
             raise BadRequest("a part of a directory cannot be seeded; fetch all of it")
         until_s = until(deadline_s)
         request = FetchRequest(
-            _asked(name_or_id),
+            text_of(name_or_id),
             DownloadOptions(
                 include=include,
                 update=update,
@@ -817,10 +606,6 @@ class Peer:
             warn_of_bad_release(self._fetcher.sources.trackers, request, fetched)
             clear_left_partials(self._fetcher.sources.trackers, request, fetched)
         return fetched
-
-    @property
-    def _has_halted(self) -> HasHalted:
-        return has_halted
 
     def follow(
         self,
@@ -956,13 +741,13 @@ class Peer:
             ...     with one.open("models/a", on_demand=True) as file:
             ...         header = file.read(8)
         """
-        name, _, selector = _asked(name_or_id).partition("@")
+        name, _, selector = text_of(name_or_id).partition("@")
         if "/" in selector:
             tag, _, inside = selector.partition("/")
             raise BadRequest(f"the path is a second argument: open('{name}@{tag}', {inside!r})")
         include = (f"/{glob.escape(path)}",) if path else ()
         request = FetchRequest(
-            _asked(name_or_id),
+            text_of(name_or_id),
             DownloadOptions(include, until_s=until(deadline_s)),
             signed_by=signed_by,
             stall_timeout_s=in_seconds(timeout_s if stall_timeout_s is None else stall_timeout_s),
@@ -997,7 +782,7 @@ class Peer:
             on_close()  # the file needs nothing more
         return file
 
-    @_ends_at_close()
+    @ends_at_close()
     def open_content(
         self, content: bytes, path: str, stall_timeout_s: float | None, *, on_demand: bool
     ) -> BinaryIO:
@@ -1005,12 +790,12 @@ class Peer:
         :meth:`open` does."""
         return opener_of(self).open_content(content, path, stall_timeout_s, on_demand=on_demand)
 
-    @_ends_at_close()
+    @ends_at_close()
     def index(self, content: bytes, stall_timeout_s: float | None) -> Index:
         """Internal: the files of a content. The reader remembers them."""
         return opener_of(self).index(content, stall_timeout_s)
 
-    @_ends_at_close()
+    @ends_at_close()
     def list_files(
         self,
         name_or_id: Reference | bytes,
@@ -1058,86 +843,7 @@ class Peer:
             )
         )
 
-    def path(
-        self,
-        name_or_id: Reference | bytes,
-        *,
-        signed_by: str | Sequence[str] = (),
-        fresh: bool = False,
-        offline: bool | None = None,
-        stall_timeout_s: Duration | None = None,
-        deadline_s: Duration | None = None,
-        progress: Callable[[Progress], object] | None = None,
-        cancel: threading.Event | None = None,
-    ) -> Path:
-        """Return the read-only path of a version in the store of this host.
-
-        The agent fetches the version if the store lacks it. The path stays the same when a tag
-        moves, and lasts until the store evicts the version.
-
-        Args:
-            name_or_id: ``NAME``, ``NAME@TAG``, ``NAME@vN``, a record or a content id. For a stored
-                version, the first 16 digits of the id are enough.
-            signed_by: The key or name of a publisher, or a list. One of them must have signed the
-                version. The default is the first signer that this user saw for the name.
-            fresh: Fail if no tracker answers. By default, the call then logs a warning and uses the
-                stored version that this host verified last. A fresh call also gets the
-                tag's version while this host's symlink waits for its turn.
-            offline: Ask no tracker, and use only the store of this host. None uses the setting.
-            stall_timeout_s: Fail after this time without progress, such as ``"2m"``. The default is
-                30 seconds.
-            deadline_s: Fail after this time in total. None sets no limit.
-            progress: Receives a :class:`Progress` about ten times a second.
-            cancel: Set this event from another thread to stop the call.
-
-        Returns:
-            The path of the file or directory.
-
-        Raises:
-            BadRequest: An argument is invalid.
-            NotFound: The name or version does not exist.
-            NotTrusted: No accepted publisher signed the version.
-            NoSource: No peer sent the missing data in time.
-            LocalError: The store lacks the version, and no agent can fetch it.
-            Cancelled: ``cancel`` was set.
-            Unavailable: No tracker answered, or the cluster has no leader.
-
-        Example:
-            >>> with peer.Peer() as one:
-            ...     weights = one.path("models/a").read_bytes()
-        """
-        return self.locate(
-            name_or_id,
-            signed_by=signed_by,
-            fresh=fresh,
-            offline=offline,
-            stall_timeout_s=stall_timeout_s,
-            deadline_s=deadline_s,
-            progress=progress,
-            cancel=cancel,
-        )[0]
-
-    @_ends_at_close(has_token=True)
-    def locate(
-        self,
-        name_or_id: Reference | bytes,
-        *,
-        signed_by: str | Sequence[str],
-        fresh: bool,
-        offline: bool | None,
-        stall_timeout_s: Duration | None,
-        deadline_s: Duration | None,
-        progress: Callable[[Progress], object] | None,
-        cancel: threading.Event | None = None,
-    ) -> tuple[Path, Resolved]:
-        """Internal: return the path of a version in this host's store, as :meth:`path` does,
-        together with the resolved version."""
-        request = self._request(name_or_id, signed_by, fresh, offline, deadline_s)
-        request = dataclasses.replace(request, stall_timeout_s=in_seconds(stall_timeout_s))
-        with cancellable(cancel, progress, self._closing) as (token, report):
-            return self._fetcher.path(dataclasses.replace(request, cancel=token, progress=report))
-
-    @_ends_at_close()
+    @ends_at_close()
     def resolve(
         self,
         name_or_id: Reference | bytes,
@@ -1174,9 +880,9 @@ class Peer:
             ...     print(one.resolve("models/a").content)
         """
         request = self._request(name_or_id, signed_by, fresh, offline, deadline_s)
-        return self._resolver.resolve(request)
+        return self._fetcher.resolver.resolve(request)
 
-    @_ends_at_close()
+    @ends_at_close()
     def resolve_first(
         self, names: Sequence[str], *, fresh: bool = False, offline: bool | None = None
     ) -> Resolved:
@@ -1184,77 +890,15 @@ class Peer:
         as missing."""
         if not names or parse_content_hex(names[0]) is not None:
             return self.resolve("".join(names[:1]), fresh=fresh, offline=offline)
-        return self._resolver.first(self._request(names[0], (), fresh, offline, None), names)
-
-    def has(self, name: str) -> bool:
-        """Whether this host can resolve a name without trackers, to a content of its store."""
-        return self.host.binding(name) is not None
-
-    def is_offline(self, fresh: bool, offline: bool | None) -> bool:
-        """Whether a call with these arguments asks no tracker."""
-        return self.sources.is_offline and not fresh if offline is None else offline
-
-    def own_store(self, store: ContentStore) -> None:
-        """Make this peer the agent of ``store``. It then ignores the setting ``offline``."""
-        self.host.own = store
+        return self._fetcher.resolver.first(
+            self._request(names[0], (), fresh, offline, None), names
+        )
 
     def default_zone(self, zone: str) -> None:
         """Put this peer in ``zone``, or in none for "", unless it was given a zone. Downloads that
         have begun keep theirs."""
         self.zone = self.settings.zone or zone
         self._service.set_zone(self.zone)
-
-    def _request(
-        self,
-        name_or_id: Reference | bytes,
-        signed_by: str | Sequence[str],
-        fresh: bool,
-        offline: bool | None,
-        deadline_s: Duration | None,
-    ) -> FetchRequest:
-        return FetchRequest(
-            _asked(name_or_id),
-            DownloadOptions(until_s=until(deadline_s)),
-            signed_by=signed_by,
-            fresh=fresh,
-            offline=self.is_offline(fresh, offline),
-            moves_on=True,
-        )
-
-    @_ends_at_close(has_token=True)
-    def read_origin(
-        self,
-        name: str,
-        place: Callable[[bytes], os.PathLike[str]],
-        *,
-        cancel: threading.Event | None = None,
-        on_start: Callable[[Download], object] | None = None,
-        on_manifest: Callable[[Manifest], object] | None = None,
-    ) -> Read | None:
-        """Read a name that has an origin, together with other peers, for an agent.
-
-        ``place`` gets the id of the draft (:mod:`peer.origins`) and returns the
-        destination. Serve the result by :meth:`publish_read`. None: the name has no origin, or is
-        published by now.
-        """
-        from peer.origins.bound_names import read_origin  # only agents call this
-
-        options = DownloadOptions(on_manifest=on_manifest)
-        with cancellable(cancel, None, self._closing) as (token, _):
-            request = FetchRequest(name, options, seed=True, cancel=token, on_start=on_start)
-            return read_origin(self._fetcher, request, place)
-
-    @_ends_at_close()
-    def publish_read(
-        self,
-        name: str,
-        read: Read,
-        scanned: scan.Scanned,
-        on_withdrawn: Callable[[str], object] | None = None,
-    ) -> None:
-        """Serve the files that were read from an origin, which now lie at ``scanned``, and publish
-        them as ``name``. Errors of the trackers pass through."""
-        self._origins.publish(name, read, scanned, on_withdrawn)
 
     @property
     def fetcher(self) -> Fetcher:
@@ -1275,7 +919,7 @@ class Peer:
     @property
     def http(self) -> Address | None:
         """The address at which metrics and health are served, or None if they are not."""
-        return None if self._monitoring is None else self._monitoring.address
+        return None if self._parts.monitoring is None else self._parts.monitoring.address
 
     @property
     def bytes_served(self) -> int:
@@ -1293,30 +937,7 @@ class Peer:
         From a callback or a signal handler within a call, it stops serving and returns, and that
         call ends afterwards. In a forked process it ends nothing of the parent.
         """
-        if self._process == os.getpid():
-            close = functools.partial(self._fetcher.work.close, self._service.close, self._close)
-            close_outside_collector(close)
-
-    @property
-    def _closing(self) -> Cancel:
-        return self._fetcher.work.closing
-
-    def _close(self) -> None:
-        if self._monitoring is not None:
-            self._monitoring.close()
-        self._origins.stop_serving()
-        if (opener := self._openers.pop(self._process, None)) is not None:
-            opener.release()
-        self._service.close()
-        self.scope.close()
-        self.sources.pool.close()
-        self._origins.known.spools.clear()
-        self._close_trackers()
-
-    def _close_trackers(self) -> None:
-        if self._owns_trackers:
-            self._owns_trackers = False
-            self.trackers.close()
+        self._parts.close()
 
     def __enter__(self) -> Self:
         return self
@@ -1337,17 +958,7 @@ class Peer:
         """Raise :class:`~tracker_raft.errors.NotTrusted` unless ``record``, the answer to a look-up
         of the name ``asked``, is signed as :meth:`fetch` requires. The host remembers it for an
         outage, so it must be a fresh answer."""
-        self._resolver.verify(record, asked, signed_by)
-
-    def verify_staged(self, record: FileRecord) -> None:
-        """Internal: check the signature of a staged version, as :meth:`verify` does, but record
-        nothing. The library no longer calls this method, which stays because it was released."""
-        self._resolver.check_staged(record)
-
-    def verify_earlier(self, record: FileRecord, asked: str) -> None:
-        """Internal: check the signature of a version that ``asked`` stood for earlier. Unlike
-        :meth:`verify`, it does not record that version as the name's current one."""
-        self._resolver.check_earlier(record, asked)
+        self._fetcher.resolver.verify(record, asked, signed_by)
 
     def verified(
         self, record: FileRecord, asked: str, signed_by: str | Sequence[str] = ()
@@ -1358,7 +969,7 @@ class Peer:
         Another process of this user may have seen the newer version first, and then the older one
         is refused. Errors of the trackers pass through.
         """
-        return self._resolver.verified(record, asked, signed_by)
+        return self._fetcher.resolver.verified(record, asked, signed_by)
 
 
 def fetcher_of(peer: Peer) -> Fetcher:
@@ -1369,23 +980,12 @@ def fetcher_of(peer: Peer) -> Fetcher:
 
 def agent_and_store_of(peer: Peer) -> AgentAndStore:
     """Return what gives ``peer`` the files of its host."""
-    return peer._local
+    return peer._parts.local
 
 
 def opener_of(peer: Peer) -> Opener:
-    """Return what opens the files of ``peer`` in this process. A forked process gets its own,
-    because it cannot use the threads of its parent."""
-    if (opener := peer._openers.get(os.getpid())) is None:
-        from peer.reading.opening import Opener  # most programs open nothing
-
-        made = Opener(peer._fetcher, peer._local)
-        if (opener := peer._openers.setdefault(os.getpid(), made)) is not made:
-            made.close()
-    return opener
-
-
-def _asked(wanted: Reference | bytes) -> str:
-    return asked_text(wanted) if isinstance(wanted, bytes) else reference_of(wanted)
+    """Return what opens the files of ``peer`` in this process."""
+    return peer._parts.opener()
 
 
 def _content_of(wanted: Reference | bytes) -> bytes | None:
@@ -1393,38 +993,5 @@ def _content_of(wanted: Reference | bytes) -> bytes | None:
     return None if isinstance(wanted, str | bytes | os.PathLike) else record_of(wanted).content
 
 
-def _with_rates(limits: PeerLimits, settings: Settings) -> PeerLimits:
-    """Return ``limits`` with the upload and download rates that ``settings`` sets."""
-    rates = {"up_bytes_s": settings.up_bytes_s, "down_bytes_s": settings.down_bytes_s}
-    given: dict[str, Any] = {name: rate for name, rate in rates.items() if rate is not None}
-    return dataclasses.replace(limits, **given)
-
-
-def _identity_of(client: Trackers, pieces: PieceEncryption) -> PeerTls | None:
-    """Return the TLS setup for connections to peers, from the client's certificate and tickets.
-    None means that the client has no identity."""
-    return None if client.identity is None else PeerTls(client.identity, pieces, client.tickets)
-
-
-def _own_id(peer: str, tls: PeerTls | None) -> str:
-    """The id for ``peer`` that only the owner of this identity can use."""
-    suffix = "" if tls is None else tls.tickets.holder.peer_suffix
-    return check_peer(peer.removesuffix(suffix) + suffix)
-
-
 def _new_peer_id() -> str:
     return f"{host_name()}-{os.getpid()}-{secrets.token_hex(4)}"
-
-
-def follower_for(
-    load: Callable[[Fetched], object] | None, children: bool
-) -> Callable[..., Following]:
-    """Return the function that builds a follower: the fleet's if it has a ``load`` function. It is
-    imported here, because most programs follow nothing."""
-    if load is None:
-        from peer.following.start import iterator
-
-        return iterator
-    from peer.fleet.following.server import server_iterator
-
-    return functools.partial(server_iterator, load, children)

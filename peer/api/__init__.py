@@ -15,9 +15,10 @@ from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypedDict, TypeVar, Unpack, cast
 
+from peer.assembly import follower_for
 from peer.content.manifest import Manifest
 from peer.following.follower import Following
-from peer.node import Peer, follower_for
+from peer.node import Peer
 from peer.progress import Fetched, Progress
 from peer.transfer.announce.publishing import Shared
 from tracker_raft.client.references import Reference, reference_of

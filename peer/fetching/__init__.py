@@ -35,6 +35,8 @@ Modules, in reading order
 * :mod:`left_partials` clears up after the fetches of other versions.
 * :mod:`cancelling` turns the ``cancel=`` argument into the token that all steps use, and
   :mod:`work` ends the calls of a peer that closes.
+* :mod:`calls` has what all methods of a peer share: it builds their requests, and lets a close
+  end them.
 
 :mod:`peer.reading` replaces steps 2 to 5 for a caller that reads one file, and keeps none.
 """

@@ -42,28 +42,6 @@ def cancellable(
         close_outside_collector(stack.close)
 
 
-class _Either(threading.Event):
-    """An event that is set as soon as ``event`` or ``cancel`` is. Only the latter ends a wait."""
-
-    def __init__(self, event: threading.Event, cancel: Cancel) -> None:
-        super().__init__()
-        self._event, self._cancel = event, cancel
-
-    def is_set(self) -> bool:
-        return self._event.is_set() or self._cancel.is_set()
-
-    def wait(self, timeout: float | None = None) -> bool:
-        return self._event.is_set() or self._cancel.wait(timeout) or self._event.is_set()
-
-
-@contextmanager
-def either(event: threading.Event | None, closing: Cancel) -> Iterator[threading.Event]:
-    """Yield an event that is set with ``event`` or ``closing``. Unlike a token, it shows a caller's
-    event without delay, which a push needs just before it commits."""
-    with cancelled_by(event, closing) as cancel:
-        yield cancel if event is None or isinstance(event, Cancel) else _Either(event, cancel)
-
-
 @contextmanager
 def reading_until(cancel: Cancel | None, outcome: str) -> Iterator[None]:
     """``cancel`` interrupts the reads from the trackers in this block, which then raises

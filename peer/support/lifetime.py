@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import dataclasses
 import functools
+import inspect
 import io
 import os
 import re
@@ -71,11 +72,15 @@ def managed(cls: _Class) -> _Class:
 
         return call
 
-    members = {
-        name: in_this_process(member)
-        for name, member in vars(cls).items()
+    methods = {
+        name: member
+        for base in reversed(cls.__mro__)
+        for name, member in vars(base).items()
         if isinstance(member, FunctionType) and not name.startswith("_")
     }
+    members = {name: in_this_process(method) for name, method in methods.items()}
+    for name, method in methods.items():  # Python's errors about arguments would name the mixin
+        inspect.unwrap(method).__qualname__ = f"{cls.__name__}.{name}"
     members.update(__init__=built, close=closed, __del__=_dropped)
     for name, member in members.items():
         setattr(cls, name, member)
@@ -110,7 +115,7 @@ def _dropped(peer: Any) -> None:
     life = vars(peer).get("_life")
     if life is None or life.is_closed or sys.is_finalizing() or life.process != os.getpid():
         return
-    peer._owns_trackers = False  # the program may still hold ``peer.client``
+    peer._parts.owns_trackers = False  # the program may still hold ``peer.client``
     with suppress(Busy):  # no more threads
         if peer._service.contents:
             THREADS.once("peer-dropped", functools.partial(_close_when_idle, peer))

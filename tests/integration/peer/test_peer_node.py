@@ -11,7 +11,7 @@ from fake_client import FakeClient
 from waiting import wait_until
 
 import peer as package
-from peer import Peer, node
+from peer import Peer, assembly
 from peer.transfer.announce.lease import PeerLease
 from peer.transfer.announce.place import advertised
 from tracker_raft.config import Address
@@ -236,7 +236,7 @@ def test_the_functions_of_the_package(
         asked.append(list(settings.trackers))
         return trackers
 
-    monkeypatch.setattr(node, "TrackerClient", client)
+    monkeypatch.setattr(assembly, "TrackerClient", client)
     (tmp_path / "f").write_bytes(b"x")
     with package.share(tmp_path / "f", "n", trackers=["t:1"]) as shared:
         fetched = package.fetch(shared.content, tmp_path / "copy", trackers=["t:2"])

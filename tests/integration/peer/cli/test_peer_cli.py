@@ -18,7 +18,7 @@ from click.testing import CliRunner, Result
 from fake_client import FakeClient
 from waiting import LIMIT_S
 
-from peer import Peer, Progress, node
+from peer import Peer, Progress, assembly
 from peer.cli import display, group, names
 from tracker_raft.protocol.commands import Level
 
@@ -29,7 +29,7 @@ Run = Callable[..., Result]
 @pytest.fixture
 def trackers(monkeypatch: pytest.MonkeyPatch) -> FakeClient:
     fake = FakeClient()
-    monkeypatch.setattr(node, "TrackerClient", lambda **_: fake)
+    monkeypatch.setattr(assembly, "TrackerClient", lambda **_: fake)
     monkeypatch.setattr(names, "TrackerClient", lambda **_: contextlib.closing(fake))
     return fake
 
@@ -235,9 +235,9 @@ def test_share_serves_until_it_is_stopped(tmp_path: Path, number: int) -> None:
     (tmp_path / "f").write_bytes(b"x")
     root = Path(__file__).parents[4]
     code = (
-        "import sys; from peer import node; from peer.cli import group; "
+        "import sys; from peer import assembly, node; from peer.cli import group; "
         "from fake_client import FakeClient;"
-        "node.TrackerClient = lambda **_: FakeClient();"
+        "assembly.TrackerClient = lambda **_: FakeClient();"
         "node.Peer.client = property(lambda peer: peer.trackers);"
         "group.main(['share', 'f', '--name', 'n', '--json', '--trackers', '127.0.0.1:1'])"
     )

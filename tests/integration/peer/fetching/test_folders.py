@@ -8,7 +8,7 @@ from click.testing import CliRunner
 from fake_client import FakeClient
 from origins.origin_world import NAME, quick_world
 
-from peer import Kind, Peer, node
+from peer import Kind, Peer, assembly
 from peer.cli import group
 from peer.fetching.destinations import kind_of
 from peer.files.scan import scan
@@ -31,7 +31,7 @@ def folder(tmp_path, monkeypatch):
 @pytest.fixture
 def ann(tmp_path, monkeypatch):
     trackers = FakeClient()
-    monkeypatch.setattr(node, "TrackerClient", lambda **_: trackers)
+    monkeypatch.setattr(assembly, "TrackerClient", lambda **_: trackers)
     (tmp_path / "source").write_text("new")
     with Peer(client=trackers) as peer:
         peer.shared = peer.share(tmp_path / "source", "team/report")

@@ -171,8 +171,8 @@ def test_a_seeder_has_time_to_learn_of_a_new_tracker(
     (tmp_path / "f").write_bytes(os.urandom(1000))
     with cluster.peer(cluster.user("ann")) as sharing, cluster.peer(cluster.user("bob")) as peer:
         sharing.share(tmp_path / "f", "n")
-        assert sharing._tls is not None
-        tickets, refusals = sharing._tls.tickets, itertools.count(1)
+        assert sharing.sources.tls is not None
+        tickets, refusals = sharing.sources.tls.tickets, itertools.count(1)
         learn, new = tickets.learn, cluster.authorities.credentials(AccessRole.TRACKER, "n2")
         monkeypatch.setattr(tickets, "learn", lambda *_, **__: None)
         cluster.office.signer = signer = TicketSigner(new)
@@ -198,8 +198,8 @@ def test_a_seeder_that_goes_on_refusing_the_ticket_is_given_up(
     (tmp_path / "f").write_bytes(os.urandom(1000))
     with cluster.peer(cluster.user("ann")) as sharing, cluster.peer(cluster.user("bob")) as peer:
         sharing.share(tmp_path / "f", "n")
-        assert sharing._tls is not None
-        monkeypatch.setattr(sharing._tls.tickets, "check", lambda *_: None)
+        assert sharing.sources.tls is not None
+        monkeypatch.setattr(sharing.sources.tls.tickets, "check", lambda *_: None)
         with no_source("5 times in a row"):
             peer.fetch("n", tmp_path / "copy")
 
@@ -233,8 +233,8 @@ def test_a_fetch_outlives_its_tickets_and_an_outage(
         seeder = sharing._service.start().seeder
         gate = Gate().hold(seeder)
         seeder.on_left = lambda sent: left.append(cluster.now_s)
-        assert fetching._tls is not None
-        tickets = fetching._tls.tickets
+        assert fetching.sources.tls is not None
+        tickets = fetching.sources.tls.tickets
 
         def pass_time(moment: Progress) -> None:
             """Whenever a new ticket was shown on every connection, until it is due again."""

@@ -1,0 +1,190 @@
+"""Builds the parts of a :class:`~peer.node.Peer`, and closes them.
+
+This module and :mod:`peer.node` are the only ones that put the core together with the fleet and the
+origins. The core gets those two as objects with the interfaces of :mod:`peer.fetching.interfaces`
+and :mod:`peer.reading.interfaces`.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import os
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from peer.fetching.fetcher import Fetcher
+from peer.fetching.resolver import Resolver
+from peer.fetching.sources import Sources, is_limited
+from peer.fleet.delta.host_store import HostStore
+from peer.fleet.fetching.host import Host
+from peer.fleet.fetching.source import AgentAndStore
+from peer.fleet.following import fork_hooks  # noqa: F401 it registers them before the program's
+from peer.following.follower import Following
+from peer.limits import PeerLimits
+from peer.origins.source import OriginSource
+from peer.progress import Fetched
+from peer.support.collector import close_outside_collector
+from peer.support.counters import FetchCounters
+from peer.tasks import Scope
+from peer.trackers import Trackers, adapted
+from peer.transfer.announce.service import SharingService
+from peer.transfer.announce.tracker_location import TrackerLocation
+from peer.transfer.announce.trackers import may_read
+from peer.transfer.download.pool import PeerPool
+from peer.transfer.protocol.tls import PeerTls
+from tracker_raft.client import TrackerClient
+from tracker_raft.errors import P2PError
+from tracker_raft.protocol.commands import check_peer
+from tracker_raft.settings import PieceEncryption, Settings
+from tracker_raft.support.arguments import Duration, in_seconds
+
+if TYPE_CHECKING:
+    from peer.reading.opening import Opener
+    from peer.transfer.monitoring import PeerMonitoring
+
+
+class Parts:
+    """The parts of one peer. None of them refers to the peer, so that a dropped one is collected.
+
+    The arguments are those of :class:`~peer.node.Peer`, after it has merged some into ``settings``.
+    ``usual_agent`` is the setting ``agent`` from before that. ``options_for`` returns the options
+    that the commands in the errors of a new client get.
+    """
+
+    def __init__(
+        self,
+        peer_id: str,
+        settings: Settings,
+        *,
+        usual_agent: str | None,
+        client: object | None,
+        options_for: Callable[[Trackers], tuple[str, ...]],
+        limits: PeerLimits | None,
+        lease_s: Duration,
+        watch_s: Duration,
+        http: str | None,
+        signed_by: str | Sequence[str],
+    ) -> None:
+        scope = self.scope = Scope()
+        limits, counters = _with_rates(limits or PeerLimits(), settings), FetchCounters()
+        self.owns_trackers, self._process = client is None, os.getpid()
+        trackers = self.trackers = adapted(
+            TrackerClient(settings=settings) if client is None else client
+        )
+        if client is None:
+            trackers._selecting = options_for(trackers)
+        location = TrackerLocation(trackers.configured, lambda: trackers.endpoints)
+        try:
+            tls = _identity_of(trackers, settings.pieces)
+            self.id = _own_id(peer_id, tls)
+            service = self.service = SharingService(
+                trackers,
+                self.id,
+                settings,
+                location,
+                scope,
+                limits=limits,
+                lease_s=in_seconds(lease_s),
+                watch_s=in_seconds(watch_s),
+                other_bases=partial(HostStore, settings.agent, partial(may_read, trackers)),
+                tls=tls,
+            )
+            self.monitoring = None if http is None else self._serve_http(http, counters)
+        except P2PError:
+            scope.close()
+            self._close_trackers()
+            raise
+        self.host = Host(settings.agent, trackers, usual_agent)
+        self.local = AgentAndStore(self.host, settings.agent, trackers, is_limited(limits))
+        self.origins = OriginSource(trackers, settings.origins, service, self.local, scope)
+        sources = Sources(
+            self.id,
+            settings,
+            limits,
+            trackers,
+            location,
+            tls,
+            service,
+            counters,
+            PeerPool(limits, tls),
+            self.host,
+            self.local,
+            self.origins,
+        )
+        self.fetcher = Fetcher(Resolver(trackers, signed_by, self.host, scope), sources)
+        self._openers: dict[int, Opener] = {}
+
+    def _serve_http(self, bind: str, counters: FetchCounters) -> PeerMonitoring:
+        # Imported here: it loads libraries that others do not need.
+        from peer.transfer.monitoring import PeerMonitoring
+
+        return PeerMonitoring(bind, self.service, counters, self.trackers.identity, self.scope)
+
+    def opener(self) -> Opener:
+        """Return what opens files in this process. A forked process gets its own, because it cannot
+        use the threads of its parent."""
+        if (opener := self._openers.get(os.getpid())) is None:
+            from peer.reading.opening import Opener  # most programs open nothing
+
+            made = Opener(self.fetcher, self.local)
+            if (opener := self._openers.setdefault(os.getpid(), made)) is not made:
+                made.close()
+        return opener
+
+    def close(self) -> None:
+        """End the running calls, and then close the parts, as :meth:`peer.node.Peer.close` says."""
+        if self._process == os.getpid():
+            close_outside_collector(
+                partial(self.fetcher.work.close, self.service.close, self._close)
+            )
+
+    def _close(self) -> None:
+        if self.monitoring is not None:
+            self.monitoring.close()
+        self.origins.stop_serving()
+        if (opener := self._openers.pop(self._process, None)) is not None:
+            opener.release()
+        self.service.close()
+        self.scope.close()
+        self.fetcher.sources.pool.close()
+        self.origins.known.spools.clear()
+        self._close_trackers()
+
+    def _close_trackers(self) -> None:
+        if self.owns_trackers:
+            self.owns_trackers = False
+            self.trackers.close()
+
+
+def follower_for(
+    load: Callable[[Fetched], object] | None, children: bool
+) -> Callable[..., Following]:
+    """Return the function that builds a follower: the fleet's if it has a ``load`` function. It is
+    imported here, because most programs follow nothing."""
+    if load is None:
+        from peer.following.start import iterator
+
+        return iterator
+    from peer.fleet.following.server import server_iterator
+
+    return partial(server_iterator, load, children)
+
+
+def _with_rates(limits: PeerLimits, settings: Settings) -> PeerLimits:
+    """Return ``limits`` with the upload and download rates that ``settings`` sets."""
+    rates = {"up_bytes_s": settings.up_bytes_s, "down_bytes_s": settings.down_bytes_s}
+    given: dict[str, Any] = {name: rate for name, rate in rates.items() if rate is not None}
+    return dataclasses.replace(limits, **given)
+
+
+def _identity_of(client: Trackers, pieces: PieceEncryption) -> PeerTls | None:
+    """Return the TLS setup for connections to peers, from the client's certificate and tickets.
+    None means that the client has no identity."""
+    return None if client.identity is None else PeerTls(client.identity, pieces, client.tickets)
+
+
+def _own_id(peer: str, tls: PeerTls | None) -> str:
+    """The id for ``peer`` that only the owner of this identity can use."""
+    suffix = "" if tls is None else tls.tickets.holder.peer_suffix
+    return check_peer(peer.removesuffix(suffix) + suffix)
