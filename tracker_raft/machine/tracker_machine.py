@@ -157,8 +157,9 @@ class TrackerMachine:
         if not together and any(operation_name(body) in WIDE for *_, body in operations):
             *positions, end = accumulate((width(body) for *_, body in operations), initial=0)
         outcomes = self._run(operations, positions or range(end), together)
+        place = index, end
         for part in self._ending:
-            part.end_entry(time_ms, (index, end))
+            part.end_entry(time_ms, place)
         if self._changed and (len(changes) != kept or changes.horizon != horizon):
             self._changed()
         if self._assigned and self._fleet.has_news:
@@ -227,7 +228,7 @@ class TrackerMachine:
         self.changes.place = self.applied, position
         mark, actor = UNREADABLE, self._sessions.actor(session)
         try:
-            operation = DECODER.parse(body, self.version)
+            operation = DECODER.parse(body, self.features.version)
             mark = mark_of(operation)
             self._tables.access.require_valid(actor)
             self.namespaces.check(actor, names_written(operation))

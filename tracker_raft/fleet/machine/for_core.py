@@ -8,7 +8,6 @@ from tracker_raft.fleet.machine.placements import PlacementTable
 from tracker_raft.fleet.machine.pushes import PushTable
 from tracker_raft.fleet.machine.rooms import rooms_for
 from tracker_raft.machine.names.record import Version
-from tracker_raft.protocol.access import Actor
 from tracker_raft.protocol.namespaces import namespace_of
 
 
@@ -19,6 +18,7 @@ class FleetTables:
         self._placements = placements
         self._rollouts = placements.rollouts.current
         self._pushes = pushes
+        self.written_by = self._rollouts.written_by  # every write calls it
 
     @property
     def agents(self) -> int:
@@ -43,9 +43,6 @@ class FleetTables:
 
     def renew(self, peers: Iterable[object], now_ms: int) -> None:
         self._placements.renew(peers, now_ms)
-
-    def written_by(self, actor: Actor | None) -> None:
-        self._rollouts.written_by(actor)
 
     def name_removed(self, name: str) -> None:
         self._pushes.forget(name)
