@@ -8,7 +8,6 @@ from typing import Final, Protocol, Self
 from peer.reading.checked_file import HEALS_MAX
 from peer.reading.pieces import PieceReader, Pieces
 from peer.tasks import Cancel
-from peer.transfer.download.arriving import ReadAhead
 from tracker_raft.errors import LocalError, P2PError
 from tracker_raft.support.system.cancel import interrupting
 
@@ -37,7 +36,7 @@ class FileSource(Protocol):
     """How often one read of a file that was opened in this source may change its source."""
 
     def pieces(self, position: int, wanted: int, cancel: Cancel) -> Pieces:
-        """Wait for the piece at ``position``. The ``wanted`` bytes from there on are read soon."""
+        """Wait for the piece at ``position``. The read asks for up to ``wanted`` bytes."""
         ...
 
     def replacement(self, error: P2PError, cancel: Cancel) -> FileSource:
@@ -74,7 +73,7 @@ class VerifiedFile:
     def __init__(self, source: FileSource, cancel: Cancel | None = None) -> None:
         self.size = source.size
         self._source, self._replacements_max = source, source.replacements_max
-        self._pieces, self._ahead = PieceReader(source.size, source.piece_bytes), ReadAhead()
+        self._pieces = PieceReader(source.size, source.piece_bytes)
         self._left = Cancel() if cancel is None else Cancel(cancel)
         self._lock = threading.Lock()
         """The lock that is held while the file is read or closed."""
@@ -86,7 +85,6 @@ class VerifiedFile:
         if position >= self.size or count <= 0:
             return memoryview(b"")
         with self._lock:
-            wanted = min(self._ahead.wanted(position, count), self.size - position)
             ambient = interrupting()
             cancel = self._left if ambient is None else Cancel(self._left, ambient)
             replacements = 0
@@ -95,7 +93,7 @@ class VerifiedFile:
                     self._check_open()
                     source = self._source
                     read = self._pieces.read_run if source.is_complete else self._pieces.read
-                    return read(source.pieces(position, wanted, cancel), position, count)
+                    return read(source.pieces(position, count, cancel), position, count)
                 except P2PError as error:
                     if (replacements := replacements + 1) > self._replacements_max:
                         raise

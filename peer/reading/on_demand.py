@@ -23,7 +23,7 @@ from peer.reading.file import FileSource, linger_s
 from peer.reading.pieces import Pieces
 from peer.support.scratch import remove_abandoned, scratch_directory
 from peer.tasks import Cancel, Job, Jobs, Scope, result_of, wait_for
-from peer.transfer.download.arriving import ArrivingFile, Demand
+from peer.transfer.download.arriving import ArrivingFile, Demand, ReadAhead
 from peer.transfer.download.downloader import Download
 from tracker_raft.errors import P2PError, Unavailable
 
@@ -156,13 +156,14 @@ class DemandSource(FileSource):
     ) -> None:
         self.size, self.piece_bytes = file.size, file.piece_bytes
         self._shared, self._file, self._again, self._on_close = shared, file, again, on_close
-        self._has_failed = False
+        self._ahead, self._has_failed = ReadAhead(), False
         shared.enter(file)
         if eager:
             file.request(0, file.size)
 
     def pieces(self, position: int, wanted: int, cancel: Cancel) -> Pieces:
-        self._file.wait_for(position, wanted, cancel)
+        soon = min(self._ahead.wanted(position, wanted), self.size - position)
+        self._file.wait_for(position, soon, cancel)
         return self._file
 
     def replacement(self, error: P2PError, cancel: Cancel) -> FileSource:
