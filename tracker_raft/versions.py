@@ -12,7 +12,7 @@ Rules
 
 **A new operation, entry, rule or field of the state needs the next number.** Raise :data:`NEWEST`
 and :data:`SOFTWARE_SINCE` once per release. An operation names it as ``since``, which
-:func:`~tracker_raft.protocol.commands.too_early` enforces. Anything else gets a name in
+:func:`~tracker_raft.protocol.operation_list.too_early` enforces. Anything else gets a name in
 :class:`Features`.
 """
 

@@ -26,7 +26,6 @@ from peer.files.destination import place_for
 from peer.files.local_copy import LocalCopy
 from peer.fleet.fetching.source import AgentAndStore
 from peer.origins.known import KnownOrigins
-from peer.support.late_imports import NO_FORK
 from peer.transfer.download.downloader import Cancelled, Download, DownloadOptions
 from peer.transfer.download.interfaces import PieceSource
 from peer.transfer.download.request import FetchRequest, Resolved
@@ -36,6 +35,7 @@ from tracker_raft.errors import NotFound, Unavailable
 from tracker_raft.protocol.commands import PIECE_BYTES_MIN, ContentId, FileRecord, parse_content_hex
 from tracker_raft.protocol.meta import origin_note
 from tracker_raft.support.system.cancel import Cancel, interrupting
+from tracker_raft.support.system.late_imports import NO_FORK
 
 if TYPE_CHECKING:
     from peer.origins.fetching import Read

@@ -13,12 +13,12 @@ from typing import TYPE_CHECKING, Final
 
 from peer.origins.known import KnownOrigins
 from peer.progress import Fetched, with_seeding
-from peer.support.late_imports import NO_FORK
 from peer.transfer.download.arriving import Demand
 from peer.transfer.download.downloader import DownloadOptions
 from peer.transfer.download.request import FetchRequest, Resolved, ResolvedRequest
 from tracker_raft.errors import P2PError
 from tracker_raft.support.system.cancel import interrupting
+from tracker_raft.support.system.late_imports import NO_FORK
 
 if TYPE_CHECKING:
     from peer.fetching.fetcher import Fetcher

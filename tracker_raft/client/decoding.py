@@ -27,6 +27,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypeVar, cast, get_args
 
 from tracker_raft.errors import BadRequest, OutcomeUnknown
 from tracker_raft.protocol import commands
+from tracker_raft.protocol import operation as operations
 from tracker_raft.protocol.commands import INTEGER_MAX, FileRecord, Operation, check_bool, check_int
 from tracker_raft.support.structs import dataclass
 
@@ -42,7 +43,7 @@ Seconds: TypeAlias = float
 Files: TypeAlias = tuple[FileRecord, ...]
 
 _TYPES: Final = type, GenericAlias
-_MALFORMED: Final = LookupError, TypeError, ValueError, AttributeError, BadRequest
+_MALFORMED: Final = LookupError, TypeError, ValueError, OverflowError, AttributeError, BadRequest
 """The errors that a decoder raises for a value that it cannot read."""
 
 
@@ -109,8 +110,8 @@ def read_key(operation: Operation, reply: Reply, key: str, kind: Kind[T]) -> T:
 def _undecodable(
     operation: Operation, reply: Reply, error: Exception
 ) -> BadRequest | OutcomeUnknown:
-    reads = (*commands.READS, commands.WatchChanges)
-    cls = BadRequest if isinstance(operation, reads) else OutcomeUnknown
+    is_read = operations.kind_of(operation) is operations.Kind.READ
+    cls = BadRequest if is_read or isinstance(operation, commands.WatchChanges) else OutcomeUnknown
     return cls(
         f"the reply of {reply.endpoint} to {operation.op} cannot be decoded by this version: "
         f"{error!r}"

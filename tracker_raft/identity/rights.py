@@ -13,7 +13,7 @@ from typing import Final
 
 from tracker_raft.errors import Forbidden
 from tracker_raft.identity.principal import AccessRole, Principal
-from tracker_raft.protocol.commands import BY_NAME
+from tracker_raft.protocol.operation_list import BY_NAME
 
 LEAST_ROLE: Final = MappingProxyType({op: cls.declared.role for op, cls in BY_NAME.items()})
 """The least role that may run an operation, by its name."""

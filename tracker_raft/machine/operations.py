@@ -11,15 +11,9 @@ from typing import Any, Final
 from tracker_raft.errors import BadRequest
 from tracker_raft.machine.legacy import decoding
 from tracker_raft.machine.other_parts import LaterFields
-from tracker_raft.protocol.commands import (
-    DECLARED,
-    RENEW_MANY,
-    WRITES,
-    OpenSession,
-    Operation,
-    Publish,
-)
+from tracker_raft.protocol.commands import OpenSession, Operation, Publish
 from tracker_raft.protocol.entries import ROW, SIGNED_ROW, Body, Entry, operation_name
+from tracker_raft.protocol.operation_list import DECLARED, RENEW_MANY, WRITES
 from tracker_raft.versions import (
     NEWEST,
     RAISE_VERSION,

@@ -39,7 +39,8 @@ from tracker_raft.machine.swarm.unseeded import UnseededContents
 from tracker_raft.machine.upgrades import Migration, begin_sweep
 from tracker_raft.origins.machine import handlers as origins
 from tracker_raft.origins.machine.table import OriginTable
-from tracker_raft.protocol.commands import DECLARED, OpenSession
+from tracker_raft.protocol.commands import OpenSession
+from tracker_raft.protocol.operation_list import DECLARED
 from tracker_raft.protocol.records import FileRecord
 from tracker_raft.versions import Features
 

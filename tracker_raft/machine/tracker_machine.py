@@ -52,8 +52,6 @@ from tracker_raft.machine.tables import DECODER, Tables
 from tracker_raft.machine.upgrades import raise_version
 from tracker_raft.protocol.access import Actor
 from tracker_raft.protocol.commands import (
-    COSTS,
-    RENEW_MANY,
     FileRecord,
     Join,
     OpenSession,
@@ -64,6 +62,7 @@ from tracker_raft.protocol.commands import (
 from tracker_raft.protocol.costs import NAMES_MAX, SMALL
 from tracker_raft.protocol.entries import LoggedOperation, operation_name, unpack_entry
 from tracker_raft.protocol.operation import Kind, names_written
+from tracker_raft.protocol.operation_list import COSTS, RENEW_MANY
 from tracker_raft.protocol.quotas import UNLIMITED
 from tracker_raft.versions import NEWEST, OLDEST, RAISE_VERSION
 
@@ -319,7 +318,7 @@ class TrackerMachine:
     def query(
         self, operation: Operation, actor: Actor | None = None, now_ms: int = 0
     ) -> dict[str, Any]:
-        """Run a read (:data:`~tracker_raft.protocol.commands.READS`), and return the ``ok`` map of
+        """Run a read (:data:`~tracker_raft.protocol.operation_list.READS`), and return the ``ok`` map of
         its reply.
 
         ``actor`` is the caller, or None in a cluster without identity. ``now_ms`` is the logical

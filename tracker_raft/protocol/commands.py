@@ -1,4 +1,4 @@
-"""All operations of the tracker by name: requests, replies and log operations.
+"""The operations of the tracker by name: requests, replies and log operations.
 
 Every operation is one request map and one reply map (``docs/internals/protocol.md`` lists them)::
 
@@ -10,8 +10,10 @@ hold the fields of the operation only. The other keys of a request (``id``, ``se
 ``deadline_ms``...) are in :mod:`tracker_raft.protocol.envelope`.
 
 Writes go through the log and need a request session, except ``open_session`` itself. Reads name a
-consistency level. The tables here are derived from the declarations
-(:mod:`~tracker_raft.protocol.operation`) in the modules imported below.
+consistency level.
+
+This module imports the operations that every client uses. It takes any other name from
+:mod:`tracker_raft.protocol.operation_list`, which it loads at that moment.
 
 An operation checks its fields when it is made, so every instance is valid. Unknown keys are
 ignored; unknown operations are refused.
@@ -21,111 +23,40 @@ ignored; unknown operations are refused.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any
 
-from tracker_raft import versions
-from tracker_raft.errors import UnknownOperation, Unsupported
-from tracker_raft.fleet.protocol.agents import *
-from tracker_raft.fleet.protocol.copies import *
-from tracker_raft.fleet.protocol.jobs import *
-from tracker_raft.fleet.protocol.placements import *
-from tracker_raft.fleet.protocol.releases import *
-from tracker_raft.fleet.protocol.rollouts import *
-from tracker_raft.fleet.protocol.staging import *
-from tracker_raft.fleet.protocol.turns import *
-from tracker_raft.origins.protocol.mirror_use import *
-from tracker_raft.origins.protocol.operations import *
 from tracker_raft.protocol.access import *
-from tracker_raft.protocol.audit import *
-from tracker_raft.protocol.backups import *
-from tracker_raft.protocol.batches import *
-from tracker_raft.protocol.costs import BYTES_ONLY, Cost
 from tracker_raft.protocol.fields import *
 from tracker_raft.protocol.fields import brief as brief
 from tracker_raft.protocol.files import *
 from tracker_raft.protocol.namespaces import *
-from tracker_raft.protocol.operation import Kind
 from tracker_raft.protocol.operation import Level as Level
 from tracker_raft.protocol.operation import Operation as Operation
 from tracker_raft.protocol.operation import names_written as names_written
 from tracker_raft.protocol.publishers import *
-from tracker_raft.protocol.quotas import *
 from tracker_raft.protocol.records import *
 from tracker_raft.protocol.retention import *
-from tracker_raft.protocol.role_requests import *
-from tracker_raft.protocol.rollover import *
 from tracker_raft.protocol.sessions import *
 from tracker_raft.protocol.swarm import *
-from tracker_raft.protocol.trackers import *
 from tracker_raft.protocol.write_queue import *
+from tracker_raft.support.system.late_imports import NO_FORK
 
+if TYPE_CHECKING:
+    from tracker_raft.protocol.operation_list import *
+else:
 
-def by_name(things: Iterable[object]) -> dict[str, type[Operation]]:
-    """The operation classes among ``things``. Raises ``TypeError`` for one without a declaration,
-    or with the name of another."""
-    found: dict[str, type[Operation]] = {}
-    for cls in things:
-        if isinstance(cls, type) and issubclass(cls, Operation) and cls is not Operation:
-            if "declared" not in vars(cls):
-                raise TypeError(f"{cls.__name__} lacks @write, @read, @control or @internal")
-            if found.setdefault(cls.op, cls) is not cls:
-                raise TypeError(f"two operations are named {cls.op!r}")
-    return found
+    def _all_names() -> dict[str, Any]:
+        with NO_FORK:
+            from tracker_raft.protocol import operation_list
+        return {name: one for name, one in vars(operation_list).items() if name[0] != "_"}
 
+    def __getattr__(name: str) -> Any:
+        if name == "__all__":
+            return [*_all_names()]
+        if name[:1] == "_" or name not in (names := _all_names()):
+            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+        globals()[name] = names[name]
+        return names[name]
 
-DECLARED: Final = by_name([*globals().values()])
-"""All operations, including those that only trackers log."""
-BY_NAME: Final = {op: cls for op, cls in DECLARED.items() if cls.declared.role is not None}
-"""Operations that clients may send."""
-WRITES: Final = tuple(cls for cls in BY_NAME.values() if cls.declared.kind is Kind.WRITE)
-READS: Final = tuple(cls for cls in BY_NAME.values() if cls.declared.kind is Kind.READ)
-SINCE: Final = {
-    versions.MEMBERS: versions.MEMBERS_SINCE,
-    **{op: cls.declared.since for op, cls in DECLARED.items() if cls.declared.since is not None},
-}
-"""The cluster version from which an operation may be logged."""
-
-RENEW_MANY: Final = "renew"
-"""The name of the internal log operation ``{"op": "renew", "peers": [peer...]}``, which combines
-the lease renewals of one second."""
-COSTS: Final = {
-    **{op: cls.cost for op, cls in DECLARED.items()},
-    RENEW_MANY: Cost(0, 36),
-    "": BYTES_ONLY,
-}
-"""What each operation costs in the log. The empty name stands for a tracker's own."""
-STEERING: Final = frozenset(op for op, cls in DECLARED.items() if cls.steers)
-"""The writes that a busy tracker admits beyond its limit."""
-HEARTBEATS: Final = frozenset(op for op, cls in DECLARED.items() if cls.is_heartbeat)
-"""The operations that an overloaded tracker runs even after their deadline."""
-
-
-def parse(message: Mapping[str, Any]) -> Operation:
-    """Decode the operation in a request map. Raises :class:`UnknownOperation`, :class:`BadRequest`.
-
-    For requests only, not for the log: it refuses names that earlier releases allowed.
-    """
-    op = message.get("op")
-    cls = BY_NAME.get(op) if isinstance(op, str) else None
-    if cls is None:
-        raise unknown(op)
-    operation = cls.from_wire(message)
-    operation.check_request()
-    return operation
-
-
-def unknown(op: object) -> UnknownOperation:
-    """The refusal of an unknown operation."""
-    return UnknownOperation(f"operation {brief(op)} is not known here")
-
-
-def too_early(op: str, version: int) -> Unsupported | None:
-    """The refusal of ``op`` in a cluster at ``version``; None if it may be logged."""
-    least = SINCE.get(op, versions.OLDEST)
-    if version >= least:
-        return None
-    return Unsupported(
-        f"the cluster is at version {version}, {op!r} needs {least}; it rises when all trackers "
-        f"run release {versions.SOFTWARE_SINCE[least]} or later. Nothing was done"
-    )
+    def __dir__() -> list[str]:
+        return sorted({*globals(), *_all_names()})

@@ -11,8 +11,8 @@ from typing import Any, Final
 
 from tracker_raft.config import PROTOCOL_VERSION
 from tracker_raft.errors import BadRequest, Unsupported
+from tracker_raft.protocol import commands
 from tracker_raft.protocol.commands import (
-    BY_NAME,
     INTEGER_MAX,
     LABEL_BYTES_MAX,
     Level,
@@ -99,7 +99,7 @@ def ids_of(message: Message) -> dict[str, Any]:
     """The fields that identify a request in a log; safe for malformed requests."""
     ids: dict[str, Any] = {"request": request_of(message)}
     op = message.get("op")
-    ids["op"] = op if type(op) is str and op in BY_NAME else brief(op)
+    ids["op"] = op if type(op) is str and op in commands.BY_NAME else brief(op)
     for key in ("session", "seq"):
         value = message.get(key)
         ids[key] = value if value is None or type(value) is int else brief(value)

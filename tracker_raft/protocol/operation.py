@@ -176,6 +176,12 @@ def internal(op: str, *, since: int, phrase: str | None) -> Callable[[type[Op]],
     return _declare(op, Declaration(Kind.INTERNAL, since, None, phrase))
 
 
+def kind_of(operation: Operation) -> Kind | None:
+    """Return the declared kind of ``operation``, or None if a caller has made up its class."""
+    declared: Declaration | None = getattr(operation, "declared", None)
+    return None if declared is None else declared.kind
+
+
 def _declare(op: str, declared: Declaration) -> Callable[[type[Op]], type[Op]]:
     def decorate(plain: type[Op]) -> type[Op]:
         plain.op, plain.declared = op, declared

@@ -131,7 +131,7 @@ class Leave(Operation):
 class Renew(Operation):
     """Renew the lease of ``peer``. Reply: ``{"lease_ms": int}``; ``not_found``: join again.
 
-    Trackers log renewals together: :data:`~tracker_raft.protocol.commands.RENEW_MANY`.
+    Trackers log renewals together: :data:`~tracker_raft.protocol.operation_list.RENEW_MANY`.
     """
 
     is_heartbeat = True

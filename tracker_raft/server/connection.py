@@ -27,7 +27,7 @@ from typing import Any, Protocol
 from tracker_raft.config import PROTOCOL_VERSION, Address, WireLimits
 from tracker_raft.errors import BY_CODE, Forbidden, NoLeader, P2PError, TooLarge
 from tracker_raft.identity.principal import Principal
-from tracker_raft.protocol import commands, wide_tags, wire
+from tracker_raft.protocol import operation_list, wide_tags, wire
 from tracker_raft.protocol.access import Actor
 from tracker_raft.protocol.envelope import check_hello, ids_of, number_of, request_of
 from tracker_raft.raft.proposals.pending import NOWHERE, Position, Reply, ReplyCallback, opened
@@ -59,7 +59,9 @@ LOGGED = frozenset(code for code, cls in BY_CODE.items() if cls.is_traced or cls
 """Codes of errors that are logged."""
 LINES_PER_ERROR = 8
 """The most log lines about one client in 10 s, for each error code."""
-WRITE_NAMES = {cls.op for cls in commands.WRITES} - commands.HEARTBEATS - commands.STEERING
+WRITE_NAMES = (
+    {cls.op for cls in operation_list.WRITES} - operation_list.HEARTBEATS - operation_list.STEERING
+)
 """The writes that an overloaded tracker refuses unread. An agent's report still renews a lease."""
 WIRE_DEBUG = bool(os.environ.get("P2P_WIRE_DEBUG"))
 
@@ -442,7 +444,7 @@ class ClientConnection(asyncio.BufferedProtocol):
             self.server.request(message, read_s, partial(self._answer, number), self)
         except Exception as error:  # noqa: BLE001 the boundary
             if not isinstance(error, P2PError):
-                where = op if type(op) is str and op in commands.BY_NAME else "request"
+                where = op if type(op) is str and op in operation_list.BY_NAME else "request"
                 error = self.server.boundary.met(where, error)
             self._answer(number, {**error.to_wire(), "request": request_of(message)}, NOWHERE)
 

@@ -15,8 +15,8 @@ from tracker_raft.identity.credentials import Credentials, Trust
 from tracker_raft.identity.renewal import renew_own, renewal_due
 from tracker_raft.identity.validity import date_of
 from tracker_raft.protocol.access import TRACKER_DAYS, RenewKey
-from tracker_raft.protocol.commands import SINCE
 from tracker_raft.protocol.entries import pack_operation
+from tracker_raft.protocol.operation_list import SINCE
 from tracker_raft.raft.proposals.pending import Position, Reply
 from tracker_raft.raft.replica import Replica
 from tracker_raft.support.system import real_time

@@ -31,7 +31,7 @@ from tracker_raft.errors import (
 )
 from tracker_raft.identity import rights
 from tracker_raft.identity.tickets import TicketSigner
-from tracker_raft.protocol import commands
+from tracker_raft.protocol import commands, operation_list
 from tracker_raft.protocol.access import Actor
 from tracker_raft.protocol.commands import INTEGER_MAX, Level, Operation, check_int
 from tracker_raft.protocol.entries import ROWS_SINCE, pack_operation, pack_publish
@@ -167,9 +167,9 @@ class Requests:
         self._write_queues = WriteQueues(loop, limits.watches_max, boundary)
         self._job_queues = WriteQueues(loop, limits.watches_max, boundary, JOB_HOLD_S)
         self.handlers: dict[str, Handler] = {
-            **dict.fromkeys(commands.BY_NAME, self._run_admin),
-            **{cls.op: self.write for cls in commands.WRITES},
-            **{cls.op: self._read for cls in commands.READS},
+            **dict.fromkeys(operation_list.BY_NAME, self._run_admin),
+            **{cls.op: self.write for cls in operation_list.WRITES},
+            **{cls.op: self._read for cls in operation_list.READS},
             commands.Publish.op: self._publish,
             commands.WatchChanges.op: self._watch,
             commands.Renew.op: self._renew_lease,
@@ -197,7 +197,7 @@ class Requests:
             raise self._stopping
         op = request.message.get("op")
         if type(op) is not str or (handler := self.handlers.get(op)) is None:
-            raise commands.unknown(op)
+            raise operation_list.unknown(op)
         if request.connection.tls_context is not None:
             principal = request.connection.principal
             rights.check(principal, op)
@@ -206,7 +206,7 @@ class Requests:
                 check_signer(principal.key, request.message)
             if principal is not None and op in rights.AS_PEER:
                 rights.check_peer(principal, request.message.get("peer"))
-        if self._rounds.backlog >= OVERLOAD and op not in commands.HEARTBEATS:
+        if self._rounds.backlog >= OVERLOAD and op not in operation_list.HEARTBEATS:
             self._require_time_left(request)
         if op in _CHECKED_HERE:
             self._run_or_confirm(handler, request)
@@ -322,7 +322,7 @@ class Requests:
         A tracker that has just started may not have applied the entry that raised the version.
         """
         message = request.message
-        operation, version = commands.parse(message), self.replica.machine.version
+        operation, version = operation_list.parse(message), self.replica.machine.version
         if version >= NEWEST or not _needs_more_than(version, operation, message, self._agents):
             self._write_parsed(request, operation)
         else:
@@ -506,7 +506,7 @@ class Requests:
 
     def _read(self, request: ClientRequest) -> None:
         message, _, answer, connection = request
-        operation = commands.parse(message)
+        operation = operation_list.parse(message)
         deadline_s = self.deadline_s(request)
         level = level_of(message)
         seen = check_int("seen", message.get("seen", 0), 0, INTEGER_MAX)
@@ -576,7 +576,7 @@ class Requests:
     # -- others ----------------------------------------------------------------------------------
 
     def _run_admin(self, request: ClientRequest) -> None:
-        operation = commands.parse(request.message)
+        operation = operation_list.parse(request.message)
         self._admin(operation, self.deadline_s(request), request.answer, request.connection)
 
     def _watch(self, request: ClientRequest) -> None:

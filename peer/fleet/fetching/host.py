@@ -15,12 +15,12 @@ from typing import TYPE_CHECKING, Final
 
 from peer.fleet.agent_socket.location import connect, sockets_of
 from peer.fleet.store.local.location import find_store
-from peer.support.late_imports import NO_FORK
 from peer.trackers import Trackers
 from tracker_raft.errors import BadRequest, LocalError
 from tracker_raft.protocol.commands import FileRecord
 from tracker_raft.settings import NO_AGENT
 from tracker_raft.support.system import real_time as time
+from tracker_raft.support.system.late_imports import NO_FORK
 
 if TYPE_CHECKING:
     from peer.fleet.agent_socket.health import Sickness

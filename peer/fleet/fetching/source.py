@@ -14,11 +14,11 @@ from typing import TYPE_CHECKING
 
 from peer.fleet.agent_socket.location import find_socket
 from peer.fleet.fetching.bad_releases import warn_of_bad_release
-from peer.support.late_imports import NO_FORK
 from peer.tasks.foreign import cancelled_after
 from peer.transfer.download.downloader import TICK_S
 from peer.transfer.download.time_limits import for_agent
 from tracker_raft.errors import NotFound
+from tracker_raft.support.system.late_imports import NO_FORK
 
 if TYPE_CHECKING:
     from peer.content.manifest import Manifest

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
-from tracker_raft.protocol.commands import DECLARED
+from tracker_raft.protocol.operation_list import DECLARED
 
 PHRASES: Final = {op: cls.declared.phrase for op, cls in DECLARED.items() if cls.declared.phrase}
 OTHER: Final = "{action} {name} {detail}"

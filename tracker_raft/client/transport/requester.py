@@ -85,6 +85,7 @@ from tracker_raft.errors import (
 from tracker_raft.protocol import commands, wire
 from tracker_raft.protocol.changes import NOWHERE, place_of
 from tracker_raft.protocol.commands import Level, Operation
+from tracker_raft.protocol.operation import Kind, kind_of
 from tracker_raft.protocol.plain_words import in_words
 from tracker_raft.support.net.admission import NO_HELLO
 from tracker_raft.support.system.cancel import Cancel, interrupted_by, interrupting
@@ -112,7 +113,6 @@ TRACING_LIBRARY = "opentelemetry.trace"
 programs pay for a look into a dictionary."""
 SPAN_REQUEST = "p2p.request"
 """The attribute of a span that has the id of the request, as the trackers log it."""
-_IN_SESSION = tuple(cls for cls in commands.WRITES if cls is not commands.OpenSession)
 _NO_SPAN = nullcontext()
 
 log = logging.getLogger(__name__)
@@ -192,9 +192,9 @@ class Requester:
         if self._owner is not None:
             with interrupted_by(self._cancel()):
                 return self._owner.call(operation, deadline, level)
-        if isinstance(operation, commands.READS):
+        if (kind := kind_of(operation)) is Kind.READ:
             return self._carry(Call(operation, deadline, level or Level.LINEARIZABLE))
-        if not isinstance(operation, _IN_SESSION):
+        if kind is not Kind.WRITE or isinstance(operation, commands.OpenSession):
             return self._carry(Call(operation, deadline))
         session = self._session_for(operation, deadline, expired=None)
         try:

@@ -9,8 +9,8 @@ from __future__ import annotations
 from enum import Enum
 from typing import Final
 
-from tracker_raft.protocol import commands
 from tracker_raft.protocol.commands import Operation
+from tracker_raft.protocol.operation import Kind, kind_of
 
 CLOGGED_S: Final = 0.25
 """A connection is clogged once a frame has been arriving, or a bulky request has been unanswered,
@@ -27,10 +27,8 @@ _OF_AGENTS: Final = _STEADY | {
 _SMALL_READS: Final = frozenset(
     {"lookup", "peers", "next_versions", "check_push", "quota", "dropped", "held_copies"}
 )
-_BULKY: Final = frozenset(
-    {"watch", "assignments", "log", "stats", "snapshot_part"}
-    | {cls.op for cls in commands.READS} - _SMALL_READS
-)
+_BULKY: Final = frozenset({"watch", "assignments", "log", "stats", "snapshot_part"})
+"""The operations that are bulky, besides the reads that are not small."""
 
 
 class Traffic(Enum):
@@ -73,4 +71,5 @@ def traffic_of(operation: Operation, *, may_wait: bool) -> Traffic:
         return Traffic.STEADY if op in _STEADY else Traffic.POLL
     if op in _LEASES:
         return Traffic.LEASE
-    return Traffic.BULKY if op in _BULKY else Traffic.SMALL
+    is_large_read = op not in _SMALL_READS and kind_of(operation) is Kind.READ
+    return Traffic.BULKY if is_large_read or op in _BULKY else Traffic.SMALL

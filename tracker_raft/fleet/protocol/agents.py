@@ -49,6 +49,8 @@ REPORTS_MAX: Final = 16
 MESSAGE_BYTES_MAX: Final = 200
 WORKS: Final = 1
 """The rate that an agent reports while it hashes or syncs, or receives less than a piece."""
+STAGE_LEASE_MS: Final = 30_000
+"""How long agents keep the copies of a staged version once its push has fallen silent."""
 _NARROW_LABELS: Final = re.compile(r"[A-Za-z0-9._:/+=,-]*")
 """Valid labels of these characters may be logged at any cluster version."""
 _LIMITS: Final = MachineLimits()

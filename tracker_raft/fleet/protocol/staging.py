@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from tracker_raft.errors import BadRequest, Conflict, Unsupported
+from tracker_raft.fleet.protocol.agents import STAGE_LEASE_MS
 from tracker_raft.fleet.protocol.copies import KEPT_COPIES_MAX, KeepVersion
 from tracker_raft.fleet.protocol.inherited import inherited_runs
 from tracker_raft.fleet.protocol.jobs import TagContents, check_tag_contents
@@ -37,7 +38,6 @@ SPARED_MAX: Final = 64
 """The most provisional versions that one commit can name."""
 PUSH_TAGS_MAX: Final = 64
 """The most tags in one request of a push. The limit for a name may be lower."""
-STAGE_LEASE_MS: Final = 30_000
 STAGE_LEASE_MIN_MS: Final = 1_000
 STAGE_LEASE_MAX_MS: Final = 600_000
 

@@ -10,8 +10,9 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any, Final, TypeVar, get_type_hints
 
-from tracker_raft.protocol.commands import DECLARED, Actor
+from tracker_raft.protocol.commands import Actor
 from tracker_raft.protocol.operation import Kind, Operation, Reply
+from tracker_raft.protocol.operation_list import DECLARED
 from tracker_raft.support.structs import dataclass
 
 if TYPE_CHECKING:

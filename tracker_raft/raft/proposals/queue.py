@@ -28,7 +28,8 @@ from collections.abc import Sequence
 from tracker_raft import versions
 from tracker_raft.config import NodeConfig
 from tracker_raft.errors import Busy, NoLeader, OutcomeUnknown, P2PError, TooLarge
-from tracker_raft.protocol.commands import RENEW_MANY, STEERING, Publish, too_early
+from tracker_raft.protocol.commands import Publish
+from tracker_raft.protocol.operation_list import RENEW_MANY, STEERING, too_early
 from tracker_raft.raft.interfaces import MachineHost
 from tracker_raft.raft.proposals.admission import AdmissionControl
 from tracker_raft.raft.proposals.pending import (

@@ -34,7 +34,7 @@ from tracker_raft.errors import (
     P2PError,
     Unavailable,
 )
-from tracker_raft.protocol.commands import too_early
+from tracker_raft.protocol.operation_list import too_early
 from tracker_raft.raft.election.timeout import ElectionTimeout
 from tracker_raft.raft.election.transfer import LeadershipTransfer
 from tracker_raft.raft.engine.engine import FAIL_REASON, Engine, Role

@@ -16,8 +16,8 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from peer.fleet.agent_socket.location import sockets_of
-from peer.support.late_imports import NO_FORK
 from tracker_raft.settings import NO_AGENT
+from tracker_raft.support.system.late_imports import NO_FORK
 from tracker_raft.support.system.user_dirs import user_cache, user_state
 
 _log = logging.getLogger(__name__)

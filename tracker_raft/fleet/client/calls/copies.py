@@ -17,8 +17,10 @@ from tracker_raft.client.transport.call import Reply
 from tracker_raft.errors import NotFound
 from tracker_raft.fleet.client.calls.placements import ordered_selector
 from tracker_raft.fleet.client.results import AgentRecord, RolloutHost
+from tracker_raft.fleet.protocol.agents import AgentState
+from tracker_raft.fleet.protocol.placements import RolloutState
 from tracker_raft.protocol import commands
-from tracker_raft.protocol.commands import AgentState, FileRecord, RolloutState, check_content
+from tracker_raft.protocol.commands import FileRecord, check_content
 from tracker_raft.support.arguments import (
     Duration,
     Selector,

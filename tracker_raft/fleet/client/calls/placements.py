@@ -32,7 +32,7 @@ from tracker_raft.fleet.client.results import (
     Rollout,
     RolloutHost,
 )
-from tracker_raft.fleet.protocol.agents import join_labels
+from tracker_raft.fleet.protocol.agents import AgentReport, join_labels
 from tracker_raft.fleet.protocol.assignment_changes import KnownRows
 from tracker_raft.fleet.protocol.placements import KNOWN_BYTES_MAX
 from tracker_raft.fleet.protocol.turns import (
@@ -51,7 +51,7 @@ from tracker_raft.origins.protocol.placed_repos import (
     round_url,
 )
 from tracker_raft.protocol import commands
-from tracker_raft.protocol.commands import AgentReport, FileRecord
+from tracker_raft.protocol.commands import FileRecord
 from tracker_raft.protocol.wide_tags import explaining_older_trackers
 from tracker_raft.support import deprecated
 from tracker_raft.support.arguments import (

@@ -15,10 +15,10 @@ from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.trust.signed_writes import SignedWrites
 from tracker_raft.errors import Conflict, P2PError
 from tracker_raft.fleet.client.calls.placements import ordered_selector
+from tracker_raft.fleet.protocol.agents import STAGE_LEASE_MS
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.commands import (
     INTEGER_MAX,
-    STAGE_LEASE_MS,
     VERSION_MAX,
     FileRecord,
     Operation,

@@ -29,7 +29,7 @@ with Peer(client=trackers) as giver, Peer(client=trackers) as taker:
 
 FORKING = """
 import os, sys, threading
-from peer.support.late_imports import NO_FORK
+from tracker_raft.support.system.late_imports import NO_FORK
 
 importing, forking = threading.Event(), threading.Event()
 os.register_at_fork(before=forking.set)

@@ -11,7 +11,7 @@ import threading
 from typing import Final
 
 NO_FORK: Final = threading.RLock()
-"""Hold this around a late import on the way of an ordinary fetch, which programs run in threads and
+"""Hold this around a late import on the way of an ordinary call, which programs make in threads and
 in forked workers alike. A fork waits for it."""
 
 os.register_at_fork(
