@@ -16,7 +16,7 @@ import shlex
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from peer.content.manifest import LIMITS, FileEntry, Kind, Manifest
 from peer.content.pieces import HASH_BYTES
@@ -24,10 +24,13 @@ from peer.fetching.resolver import Resolver
 from peer.fetching.sources import Sources
 from peer.files.destination import INTO, Occupied, asked_name, check_kind, place_for
 from peer.files.local_copy import LocalCopy
-from peer.files.written import WrittenVersions
 from peer.transfer.download.request import FetchRequest, Resolved, ResolvedRequest
 from tracker_raft.errors import BadRequest, P2PError
 from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.support.system.late_imports import NO_FORK
+
+if TYPE_CHECKING:
+    from peer.files.written import WrittenVersions
 
 FRAME_BYTES_MAX: Final = 128
 """The most bytes that the manifest of a single file has besides its hashes."""
@@ -99,6 +102,8 @@ class Destinations:
     def written(self, place: Path) -> WrittenVersions:
         """Return the record of the versions that followers have written to ``place``."""
         if (written := self._followed.get(place)) is None:
+            with NO_FORK:
+                from peer.files.written import WrittenVersions
             written = self._followed.setdefault(place, WrittenVersions(place))
         written.load()
         return written

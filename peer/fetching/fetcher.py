@@ -19,7 +19,6 @@ from typing import Final, TypeVar
 from peer.content.manifest import Manifest
 from peer.fetching.cancelling import reading_until
 from peer.fetching.destinations import Destinations, with_remedy
-from peer.fetching.followed import obtain_followed
 from peer.fetching.moving_on import moving_on
 from peer.fetching.resolver import Resolved, Resolver
 from peer.fetching.seeds import Seeds
@@ -38,6 +37,7 @@ from peer.transfer.download.time_limits import for_trackers
 from tracker_raft.errors import BadRequest, LocalError, NotFound
 from tracker_raft.support.output.hints import quoted_command
 from tracker_raft.support.system import real_time as time
+from tracker_raft.support.system.late_imports import NO_FORK
 
 T = TypeVar("T")
 
@@ -131,6 +131,8 @@ class Fetcher:
         try:
             if wanted.follows:
                 written = self.destinations.written(wanted.destination)
+                with NO_FORK:
+                    from peer.fetching.followed import obtain_followed
                 files, fetched = obtain_followed(self.sources, wanted, written, self._obtain)
             else:
                 files, fetched = self._obtain(wanted)

@@ -21,11 +21,10 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import cached_property
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from peer.fetching import short_ids
 from peer.fetching.hedged import hedged_lookup
-from peer.fetching.interfaces import Binding, HostRecords
 from peer.tasks import Scope
 from peer.trackers import Trackers
 from peer.transfer.download.request import FetchRequest
@@ -46,6 +45,9 @@ from tracker_raft.protocol.commands import FileRecord, parse_content_hex, split_
 from tracker_raft.support.output.units import duration
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system.user_dirs import user_state
+
+if TYPE_CHECKING:
+    from peer.fetching.interfaces import Binding, HostRecords
 
 REPLACED_MAX: Final = 3
 """The most times that a name is looked up again because a new version appeared while it was

@@ -6,9 +6,9 @@ import os
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from peer.content.manifest import Manifest
-from peer.fetching.interfaces import HostRecords, HostSource, Origins, Transfer
 from peer.files.shared_files import SharedFiles
 from peer.limits import PeerLimits
 from peer.support.counters import FetchCounters
@@ -31,6 +31,9 @@ from tracker_raft.protocol.commands import PeerRecord
 from tracker_raft.protocol.fields import LABEL_BYTES_MAX
 from tracker_raft.settings import Settings
 from tracker_raft.support.structs import dataclass
+
+if TYPE_CHECKING:
+    from peer.fetching.interfaces import HostRecords, HostSource, Origins, Transfer
 
 NO_LINK = (
     "only files in the store of an agent can be hard-linked; nothing was fetched. Omit --link, or "

@@ -18,12 +18,11 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from itertools import chain, islice
 from pathlib import Path
-from typing import BinaryIO, Final
+from typing import TYPE_CHECKING, BinaryIO, Final
 
 from peer.content.manifest import Kind, Manifest
 from peer.files import failpoints
 from peer.files.destination import check_at_the_end, exists, is_vacant
-from peer.files.keeping import clear_killed_switch, deliver_keeping
 from peer.files.kept_rights import KeptRights, give_on, warn_of_lost_access
 from peer.files.leftovers import name_for_replaced, remove_leftovers
 from peer.files.merging import deliver
@@ -32,9 +31,11 @@ from peer.files.open_files import sync_name, sync_open, sync_path
 from peer.files.partial import Partial
 from peer.files.removal import directories_below, files_below, remove
 from peer.files.volume import local_volume, moves_directories, volume_at
-from peer.files.written import WrittenVersions
 from tracker_raft.support.system import syscalls
 from tracker_raft.support.system.rights import rights_at
+
+if TYPE_CHECKING:
+    from peer.files.written import WrittenVersions
 
 SYNCED_ENTRIES_MAX: Final = 256
 """For more entries, one sync of the file system is faster, though it waits for other writers."""
@@ -74,6 +75,8 @@ class Delivery:
     def begin(self) -> None:
         """Clear up after a killed follower. Call it before the free space is checked."""
         if self._written is not None:
+            from peer.files.keeping import clear_killed_switch  # only followers load it
+
             clear_killed_switch(self._destination, self._manifest, self._written)
 
     def syncs(self) -> bool:
@@ -144,6 +147,8 @@ class Delivery:
         if self._written is None:
             left = deliver(source, final, self._include, update=self._update, **how)
         else:
+            from peer.files.keeping import deliver_keeping
+
             left = deliver_keeping(source, final, self._manifest, self._written, **how)
         self._old_is_left = left
         failpoints.reach("finish.moved")

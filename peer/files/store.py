@@ -26,6 +26,7 @@ from contextlib import contextmanager, nullcontext, suppress
 from functools import partial
 from itertools import chain
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from peer.content.file_filter import select_files
 from peer.content.manifest import Kind, Manifest
@@ -72,12 +73,14 @@ from peer.files.staging import copy_staged, staged_partial
 from peer.files.touches import Touches, has_coarse_time
 from peer.files.verification import count_damaged
 from peer.files.volume import NO_ROOM, volume_at
-from peer.files.written import WrittenVersions
 from tracker_raft.errors import BadRequest, Damaged, LocalError, NotFound
 from tracker_raft.protocol.failure_phrases import NO_SPACE
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system.stopping import finishing
 from tracker_raft.support.system.syscalls import release, reserve
+
+if TYPE_CHECKING:
+    from peer.files.written import WrittenVersions
 
 FEW_FILES = 1000
 """The most files whose status :meth:`PieceFiles.scanned` checks right at the end of a fetch."""

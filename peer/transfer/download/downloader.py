@@ -38,7 +38,6 @@ from peer.files.resume import LocalPieces, RepairablePieces, manifest_to_repair
 from peer.files.scan import Scanned
 from peer.files.store import PieceFiles
 from peer.files.writeback import STEP_BYTES, write_back
-from peer.files.written import WrittenVersions
 from peer.limits import PeerLimits
 from peer.progress import AgentProgress, Fetched, Progress, RateMeter
 from peer.support.counters import DownloadCounts, FetchCounters
@@ -76,6 +75,7 @@ from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system import real_time as time
 
 if TYPE_CHECKING:
+    from peer.files.written import WrittenVersions
     from peer.transfer.delta.receiving import DeltaReceiver
 
 TICK_S = 0.1
