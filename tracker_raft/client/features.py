@@ -9,6 +9,7 @@ the next call may reach another release. So the refusal of a call decides.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING, Final, Protocol
 
@@ -29,13 +30,13 @@ _TOO_OLD: Final = UnknownOperation, Unsupported
 class Feature:
     """Something that only newer trackers can do."""
 
-    question: commands.Operation
-    """A cheap read that shows the feature."""
+    question: Callable[[], commands.Operation]
+    """Makes a cheap read that shows the feature."""
     key: str = ""
     """The key that the reply must have, if any."""
 
 
-META_FEATURE: Final = Feature(commands.NextVersions(()), "meta")
+META_FEATURE: Final = Feature(lambda: commands.NextVersions(()), "meta")
 
 
 class _Client(Protocol):
@@ -44,7 +45,7 @@ class _Client(Protocol):
 
 def supports(client: _Client, feature: Feature, deadline_s: Duration | None = None) -> bool:
     with if_supported():
-        reply = client.call(feature.question, deadline_s=deadline_s)
+        reply = client.call(feature.question(), deadline_s=deadline_s)
         return not feature.key or reply.body.get(feature.key) is True
     return False
 

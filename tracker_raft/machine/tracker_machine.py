@@ -318,8 +318,8 @@ class TrackerMachine:
     def query(
         self, operation: Operation, actor: Actor | None = None, now_ms: int = 0
     ) -> dict[str, Any]:
-        """Run a read (:data:`~tracker_raft.protocol.operation_list.READS`), and return the ``ok`` map of
-        its reply.
+        """Run a read (:data:`~tracker_raft.protocol.operation_list.READS`), and return the ``ok``
+        map of its reply.
 
         ``actor`` is the caller, or None in a cluster without identity. ``now_ms`` is the logical
         time, if that is later than the newest entry; ``audit`` counts from it.

@@ -26,6 +26,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from tracker_raft.protocol.access import *
+from tracker_raft.protocol.batches import *
 from tracker_raft.protocol.fields import *
 from tracker_raft.protocol.fields import brief as brief
 from tracker_raft.protocol.files import *
@@ -36,8 +37,10 @@ from tracker_raft.protocol.operation import names_written as names_written
 from tracker_raft.protocol.publishers import *
 from tracker_raft.protocol.records import *
 from tracker_raft.protocol.retention import *
+from tracker_raft.protocol.role_requests import *
 from tracker_raft.protocol.sessions import *
 from tracker_raft.protocol.swarm import *
+from tracker_raft.protocol.trackers import *
 from tracker_raft.protocol.write_queue import *
 from tracker_raft.support.system.late_imports import NO_FORK
 

@@ -31,7 +31,7 @@ from tracker_raft.support.as_json import AsJson
 from tracker_raft.support.structs import dataclass
 
 PAGE = 500
-COPIES_FEATURE = Feature(commands.ReadMissingCopies(limit=1))
+COPIES_FEATURE = Feature(lambda: commands.ReadMissingCopies(limit=1))
 
 
 def _peers(values: Sequence[object]) -> tuple[str, ...]:

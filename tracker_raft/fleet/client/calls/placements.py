@@ -72,8 +72,8 @@ SILENCE_S = 5.0
 """Silence after which a tracker is pinged while an agent waits. Long, because many agents wait all
 the time."""
 
-TURNS_FEATURE = Feature(commands.ReadSwitches(limit=1))
-SOAKS_FEATURE = Feature(commands.ReadSwitches(limit=1), "soaks")
+TURNS_FEATURE = Feature(lambda: commands.ReadSwitches(limit=1))
+SOAKS_FEATURE = Feature(lambda: commands.ReadSwitches(limit=1), "soaks")
 IMAGES_FEATURE = META_FEATURE
 """Images need the same cluster version as metadata."""
 
