@@ -1,7 +1,7 @@
 """The phrases by which releases before 0.9.0 recognise why an agent has failed. Pure.
 
 Their agents, trackers and publishers send and expect these words, so the messages keep them. Add no
-phrase here: a new rule reads a code (:mod:`.failure_codes`).
+phrase here: a new rule reads a code (:mod:`tracker_raft.fleet.protocol.failure_codes`).
 """
 
 from __future__ import annotations

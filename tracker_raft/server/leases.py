@@ -1,4 +1,4 @@
-"""Answers heartbeats and renewals without the log, and logs them together each second.
+"""Answers lease renewals without the log, and logs them together each second.
 
 A fleet sends hundreds of them a second, and an entry for each would cost every tracker more than
 all its other work.

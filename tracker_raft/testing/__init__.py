@@ -48,7 +48,7 @@ These modules carry out the faults:
 * :mod:`.directories` makes temporary directories, and finds the leftovers of killed runs.
 
 :mod:`tracker_raft.fleet.testing` adds agents and their faults, which :mod:`.cluster` passes on.
-Nothing else in ``tracker_raft`` imports this package.
+No tracker and no client imports either package.
 """
 
 from typing import TYPE_CHECKING

@@ -2,8 +2,9 @@
 
 These are the fleet's tables of the replicated state (:mod:`tracker_raft.machine`).
 :mod:`.handlers` runs the operations on them, and :mod:`.legacy` has the rules of older cluster
-versions. :mod:`.upgrades` migrates the tables when the version rises. The core calls them only
-through :mod:`.for_core` and, for each change of a name, :mod:`.pushed_versions`.
+versions. :mod:`.upgrades` migrates the tables when the version rises. Besides the hooks that
+every table has, the core calls :mod:`.for_core` and, for each change of a name,
+:mod:`.pushed_versions`.
 
 A rollout halts in :mod:`.rollouts`. :func:`.rollouts.transitions.reported` records the failure of a
 host. Then :meth:`.rollouts.rollout.Rollout.is_halted` is true if the rollout has a limit, and no

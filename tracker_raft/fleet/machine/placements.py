@@ -6,10 +6,10 @@ Rules
 * A placement follows its name: a new version or a moved tag changes what its agents should have. It
   outlives the name. While nothing has the name, nothing is assigned.
 * From cluster version 4 on, a placement with a number of copies is a demand
-  (:mod:`~machine.placement.copies.table`). Before, its agents follow from their weights alone.
+  (:mod:`.copies.table`). Before, its agents follow from their weights alone.
 * What an agent should have is its *assignments*. Their *revision* is a hash of them. So all
   trackers agree on it, and an agent can change to another one.
-* A placement may limit how many hosts switch at a time (:mod:`~machine.placement.rollouts`).
+* A placement may limit how many hosts switch at a time (:mod:`.rollouts`).
 """
 
 from __future__ import annotations

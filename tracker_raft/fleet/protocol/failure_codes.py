@@ -1,8 +1,8 @@
 """The codes that say why an agent has failed, from cluster version 10 on. Pure.
 
 Rules and advice go by the code, and the message is for people. Only a failure without a code is
-recognised by its words (:mod:`.failure_phrases`). Trackers store any well-formed code, so a later
-release can add one; readers treat an unknown code like ``other``.
+recognised by its words (:mod:`tracker_raft.protocol.failure_phrases`). Trackers store any
+well-formed code, so a later release can add one; readers treat an unknown code like ``other``.
 """
 
 from __future__ import annotations

@@ -13,7 +13,7 @@ have changed, and after many of its agents have gone. So it is put off until som
 :meth:`ChosenAgents.settle` does it in slices.
 
 From cluster version 4 on, this module chooses only for placements on all matching agents. The
-others are demands (:mod:`~machine.placement.copies`), which use the same weights.
+others are demands (:mod:`~tracker_raft.fleet.machine.copies`), which use the same weights.
 """
 
 from __future__ import annotations

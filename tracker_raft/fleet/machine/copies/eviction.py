@@ -1,8 +1,9 @@
 """Decides whether an agent may evict a copy, and what that would cost. Pure.
 
 Agents that free their disks on their own could all drop the same version, so each one asks first.
-This module only gathers the facts and names the pressure. :mod:`~machine.names.reasons` turns the
-facts into reasons, and the table of :mod:`tracker_raft.protocol.reasons` decides.
+This module only gathers the facts and names the pressure.
+:mod:`~tracker_raft.fleet.machine.reasons` turns the facts into reasons, and the table of
+:mod:`tracker_raft.protocol.reasons` decides.
 """
 
 from __future__ import annotations
