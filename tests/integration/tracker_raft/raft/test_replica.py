@@ -80,6 +80,7 @@ async def test_a_disk_that_fails_stops_the_node(tmp_path: Path) -> None:
     """Broken: a node goes on promising durability that its disk does not give."""
     async with cluster(tmp_path, 1) as (node,):
         await leader_of([node])
+        await until(lambda: node.replica.machine.version == NEWEST)  # a write waits for that entry
         with pytest.MonkeyPatch.context() as patched:
 
             def fails(_: int) -> None:
