@@ -49,6 +49,14 @@ def test_a_name_that_has_left_its_module_is_still_found_there():
                 assert getattr(import_module(former), name) is moved
 
 
+def test_the_operations_of_all_parts_are_found_in_commands():
+    everything = {}
+    exec("from tracker_raft.protocol.commands import *", everything)
+    assert everything["BY_NAME"]["place"] is everything["AddPlacement"]
+    assert "Stage" in dir(tracker_raft.protocol.commands)
+    assert not hasattr(tracker_raft.protocol.commands, "Nothing")
+
+
 def test_a_module_that_never_existed_is_not_found():
     with pytest.raises(ModuleNotFoundError):
         import_module("peer.download.nothing")
