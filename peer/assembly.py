@@ -1,8 +1,8 @@
 """Builds the parts of a :class:`~peer.node.Peer`, and closes them.
 
-This module and :mod:`peer.node` are the only ones that put the core together with the fleet and the
-origins. The core gets those two as objects with the interfaces of :mod:`peer.fetching.interfaces`
-and :mod:`peer.reading.interfaces`.
+This module and :mod:`peer.node` put the core together with the fleet and the origins. The core gets
+those two as objects with the interfaces of :mod:`peer.fetching.interfaces` and
+:mod:`peer.reading.interfaces`.
 """
 
 from __future__ import annotations
@@ -38,6 +38,7 @@ from tracker_raft.errors import P2PError
 from tracker_raft.protocol.commands import check_peer
 from tracker_raft.settings import PieceEncryption, Settings
 from tracker_raft.support.arguments import Duration, in_seconds
+from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 if TYPE_CHECKING:
     from peer.reading.opening import Opener
@@ -117,16 +118,16 @@ class Parts:
 
     def _serve_http(self, bind: str, counters: FetchCounters) -> PeerMonitoring:
         # Imported here: it loads libraries that others do not need.
-        from peer.transfer.monitoring import PeerMonitoring
-
+        with LATE_IMPORT:
+            from peer.transfer.monitoring import PeerMonitoring
         return PeerMonitoring(bind, self.service, counters, self.trackers.identity, self.scope)
 
     def opener(self) -> Opener:
         """Return what opens files in this process. A forked process gets its own, because it cannot
         use the threads of its parent."""
         if (opener := self._openers.get(os.getpid())) is None:
-            from peer.reading.opening import Opener  # most programs open nothing
-
+            with LATE_IMPORT:
+                from peer.reading.opening import Opener  # most programs open nothing
             made = Opener(self.fetcher, self.local)
             if (opener := self._openers.setdefault(os.getpid(), made)) is not made:
                 made.close()
@@ -163,11 +164,11 @@ def follower_for(
     """Return the function that builds a follower: the fleet's if it has a ``load`` function. It is
     imported here, because most programs follow nothing."""
     if load is None:
-        from peer.following.start import iterator
-
+        with LATE_IMPORT:
+            from peer.following.start import iterator
         return iterator
-    from peer.fleet.following.server import server_iterator
-
+    with LATE_IMPORT:
+        from peer.fleet.following.server import server_iterator
     return partial(server_iterator, load, children)
 
 

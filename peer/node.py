@@ -74,6 +74,7 @@ from tracker_raft.support.arguments import Duration, Rate, checked, checked_meth
 from tracker_raft.support.awaiting import Polls, run_polls
 from tracker_raft.support.member_groups import grouped
 from tracker_raft.support.system.cancel import interrupted_by, interrupting
+from tracker_raft.support.system.late_imports import LATE_IMPORT
 from tracker_raft.support.system.this_machine import host_name
 
 if TYPE_CHECKING:
@@ -296,8 +297,8 @@ class Peer(FleetCalls, OriginCalls):
         """
         name = check_new_name(scan.share_name(path)) if name is None else reference_of(name)
         if watch:
-            from peer.transfer.watching.watcher import Watcher  # most shares watch nothing
-
+            with LATE_IMPORT:
+                from peer.transfer.watching.watcher import Watcher  # most shares watch nothing
             watcher = Watcher(self, self._service, name, tag, meta, on_withdrawn, on_published)
             selection = Selection(include, exclude)
             return watcher.start(path, follow_links, selection, replace, rehash, progress)
@@ -764,7 +765,8 @@ class Peer(FleetCalls, OriginCalls):
         on_close: Callable[[], object] | None,
         on_demand: bool,
     ) -> VersionFile:
-        from peer.reading.file_object import SeekableFile  # most programs open nothing
+        with LATE_IMPORT:
+            from peer.reading.file_object import SeekableFile  # most programs open nothing
 
         def opened(version: ResolvedRequest) -> VersionFile:
             with interrupted_by(version.cancel):

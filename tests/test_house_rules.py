@@ -347,6 +347,27 @@ def test_only_one_module_calls_flock() -> None:
     assert found == ["tracker_raft/support/system/locks.py"]
 
 
+def test_the_library_guards_its_late_imports() -> None:
+    """Broken: a fork copies a module that is half imported, and the child hangs on it."""
+    found = []
+    for path in sources("peer", "tracker_raft/client", "tracker_raft/fleet/client"):
+        if {"cli", "__main__.py", "fork_hooks.py"}.isdisjoint(path.relative_to(ROOT).parts):
+            nodes = syntax(path)
+            functions = [one for one in nodes if isinstance(one, ast.FunctionDef)]
+            blocks = [one for one in nodes if isinstance(one, ast.With)]
+            guards = [one for one in blocks if ast.unparse(one.items[0]) == "LATE_IMPORT"]
+            guarded = {node for guard in guards for node in guard.body}
+            found += [
+                f"{shown(path)}:{node.lineno}"
+                for function in functions
+                for node in ast.walk(function)
+                if isinstance(node, ast.ImportFrom)
+                and node.module.startswith(PACKAGES)
+                and node not in guarded
+            ]
+    offenders(found, "a late import stands in 'with LATE_IMPORT:'")
+
+
 NAMES_TRACKERS = re.compile(r"(^|\.)_?(trackers|client)$")
 TRACKER_TYPES = re.compile(r"\b(TrackerClient|ForeignClient|\w*Trackers)\b")
 

@@ -27,7 +27,7 @@ from peer.files.local_copy import LocalCopy
 from peer.transfer.download.request import FetchRequest, Resolved, ResolvedRequest
 from tracker_raft.errors import BadRequest, P2PError
 from tracker_raft.protocol.commands import FileRecord
-from tracker_raft.support.system.late_imports import NO_FORK
+from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 if TYPE_CHECKING:
     from peer.files.written import WrittenVersions
@@ -102,7 +102,7 @@ class Destinations:
     def written(self, place: Path) -> WrittenVersions:
         """Return the record of the versions that followers have written to ``place``."""
         if (written := self._followed.get(place)) is None:
-            with NO_FORK:
+            with LATE_IMPORT:
                 from peer.files.written import WrittenVersions
             written = self._followed.setdefault(place, WrittenVersions(place))
         written.load()

@@ -37,7 +37,7 @@ from peer.transfer.download.time_limits import for_trackers
 from tracker_raft.errors import BadRequest, LocalError, NotFound
 from tracker_raft.support.output.hints import quoted_command
 from tracker_raft.support.system import real_time as time
-from tracker_raft.support.system.late_imports import NO_FORK
+from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 T = TypeVar("T")
 
@@ -131,7 +131,7 @@ class Fetcher:
         try:
             if wanted.follows:
                 written = self.destinations.written(wanted.destination)
-                with NO_FORK:
+                with LATE_IMPORT:
                     from peer.fetching.followed import obtain_followed
                 files, fetched = obtain_followed(self.sources, wanted, written, self._obtain)
             else:

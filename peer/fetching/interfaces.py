@@ -121,7 +121,7 @@ class Origins(Protocol):
     """The URLs at which the files of a name may lie, before or after it is published."""
 
     def is_bound(self, request: FetchRequest) -> bool:
-        """Return whether the request's name is not published, but has an origin."""
+        """Return whether the request's name is bound to an origin."""
 
     def resolve(
         self, fetcher: Fetcher, request: FetchRequest, *, only_by_agent: bool = False

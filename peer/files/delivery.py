@@ -32,6 +32,7 @@ from peer.files.partial import Partial
 from peer.files.removal import directories_below, files_below, remove
 from peer.files.volume import local_volume, moves_directories, volume_at
 from tracker_raft.support.system import syscalls
+from tracker_raft.support.system.late_imports import LATE_IMPORT
 from tracker_raft.support.system.rights import rights_at
 
 if TYPE_CHECKING:
@@ -75,8 +76,8 @@ class Delivery:
     def begin(self) -> None:
         """Clear up after a killed follower. Call it before the free space is checked."""
         if self._written is not None:
-            from peer.files.keeping import clear_killed_switch  # only followers load it
-
+            with LATE_IMPORT:
+                from peer.files.keeping import clear_killed_switch  # only followers load it
             clear_killed_switch(self._destination, self._manifest, self._written)
 
     def syncs(self) -> bool:
@@ -147,8 +148,8 @@ class Delivery:
         if self._written is None:
             left = deliver(source, final, self._include, update=self._update, **how)
         else:
-            from peer.files.keeping import deliver_keeping
-
+            with LATE_IMPORT:
+                from peer.files.keeping import deliver_keeping
             left = deliver_keeping(source, final, self._manifest, self._written, **how)
         self._old_is_left = left
         failpoints.reach("finish.moved")

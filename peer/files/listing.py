@@ -34,6 +34,7 @@ from peer.files.selection import Selection
 from peer.files.shareable import check_empty
 from tracker_raft.errors import BadRequest, LocalError, TooLarge
 from tracker_raft.support.structs import dataclass
+from tracker_raft.support.system.late_imports import LATE_IMPORT
 from tracker_raft.support.system.streams import UTF8_HINT, names_are_utf8
 
 if TYPE_CHECKING:
@@ -218,8 +219,8 @@ def _read(found: Listing, directory: _Directory) -> Iterator[_Directory]:
     inside, place, above, ignore_files = directory
     top, follow_links, selection = found.top, found.follow_links, found.selection
     if selection is not None and os.path.lexists(f"{place}/{IGNORE_FILE}"):
-        from peer.files.ignore_file import IgnoreFile  # few directories need its library
-
+        with LATE_IMPORT:
+            from peer.files.ignore_file import IgnoreFile  # few directories need its library
         ignore_files = (IgnoreFile(f"{place}/{IGNORE_FILE}", inside), *ignore_files)
     filters = selection if selection and (ignore_files or selection.has_patterns) else None
     empty = True

@@ -139,7 +139,7 @@ def _examine(fd: int, path: Path) -> Volume:
     status = os.fstat(fd)
     keeps_modes, has_acls = _keeps_modes(fd), _has_acls(fd)
     in_place = _works(lambda: os.ftruncate(fd, 2)) and _works(lambda: _overwrite(path))
-    is_locked = in_place and _works(lambda: locks.try_lock(fd))
+    is_locked = in_place and _works(lambda: _lock(fd))
     return Volume(
         status.st_uid,
         status.st_gid,
@@ -171,6 +171,11 @@ def _overwrite(path: Path) -> None:
             os.pwrite(fd, b"\0", offset)
     finally:
         os.close(fd)
+
+
+def _lock(fd: int) -> None:
+    if not locks.try_lock(fd):
+        raise BlockingIOError(errno.EAGAIN, "the volume refuses the lock of a new file")
 
 
 def _works(call: Callable[[], object]) -> bool:

@@ -25,6 +25,7 @@ from tracker_raft.protocol.commands import FileRecord
 from tracker_raft.protocol.meta import Meta
 from tracker_raft.settings import Settings
 from tracker_raft.support.arguments import Duration, Selector, as_text, in_seconds
+from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 if TYPE_CHECKING:
     from peer.fleet.pushing import Pushed
@@ -125,9 +126,9 @@ class FleetCalls(PeerCalls):
             >>> with peer.Peer() as one:
             ...     one.push("model.bin", "models/c", tag="stable", meta={"step": 120})
         """
-        from peer.fleet.pushing import Push, PushRequest  # most programs push nothing
-        from peer.fleet.pushing.request import default_name, path_of
-
+        with LATE_IMPORT:
+            from peer.fleet.pushing import Push, PushRequest  # most programs push nothing
+            from peer.fleet.pushing.request import default_name, path_of
         base = None if base is None else reference_of(base)
         request = PushRequest(
             path_of(path, base),

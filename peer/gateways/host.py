@@ -48,6 +48,7 @@ from tracker_raft.fleet.switch_settings import (
     timeout_of,
 )
 from tracker_raft.support.http.port import DATA
+from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 if TYPE_CHECKING:
     from peer.gateways.hub.mirror import Mirror
@@ -145,16 +146,16 @@ class HostAgent:
             interface = Interface(peer, store, core.fetches, bound, reader, scope)
             if mirror is not None or oci is not None:
                 # Imported here: the mirrors load urllib3, which other agents may never need.
-                from peer.gateways.pull_through.core import PullThrough
-                from peer.gateways.pull_through.preheat import Preheat
-
+                with LATE_IMPORT:
+                    from peer.gateways.pull_through.core import PullThrough
+                    from peer.gateways.pull_through.preheat import Preheat
                 pulling = ends.enter_context(scope.child())
                 pull_through = PullThrough(
                     pulling, fetcher=fetcher, store=store, serving=core.serving, on_event=on_event
                 )
             if mirror is not None:
-                from peer.gateways.hub.mirror import Mirror
-
+                with LATE_IMPORT:
+                    from peer.gateways.hub.mirror import Mirror
                 self.mirror = Mirror(
                     mirror,
                     pulling,
@@ -168,8 +169,8 @@ class HostAgent:
                 )
                 ends.callback(self.mirror.close)
             if oci is not None:
-                from peer.gateways.oci.mirror import OciMirror
-
+                with LATE_IMPORT:
+                    from peer.gateways.oci.mirror import OciMirror
                 self.oci = OciMirror(
                     oci,
                     pulling,

@@ -35,7 +35,7 @@ from tracker_raft.errors import NotFound, Unavailable
 from tracker_raft.protocol.commands import PIECE_BYTES_MIN, ContentId, FileRecord, parse_content_hex
 from tracker_raft.protocol.meta import origin_note
 from tracker_raft.support.system.cancel import Cancel, interrupting
-from tracker_raft.support.system.late_imports import NO_FORK
+from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 if TYPE_CHECKING:
     from peer.origins.fetching import Read
@@ -73,7 +73,8 @@ def read_origin(
     if "@" in name or parse_content_hex(name) is not None:
         return None
     # Imported here: it loads libraries that others do not need.
-    from peer.origins.fetching import BoundFetch
+    with LATE_IMPORT:
+        from peer.origins.fetching import BoundFetch
 
     def check_unsigned(draft: bytes) -> None:
         unsigned = FileRecord(name, 1, ContentId(draft), 0, 1, PIECE_BYTES_MIN)
@@ -153,7 +154,7 @@ def _described(record: FileRecord, manifest: Manifest) -> FileRecord:
 def _by_agent(local: AgentAndStore, request: FetchRequest, timeout_s: float) -> Manifest | None:
     if (agent := local.agent(for_agent(timeout_s))) is None:
         return None
-    with NO_FORK:  # they load the store
+    with LATE_IMPORT:  # they load the store
         from peer.fleet.agent_socket.connection import AgentFailed
         from peer.fleet.fetching.through_agent import AgentFetch, NothingArrives
 
@@ -183,11 +184,12 @@ def _hashed(
     record: FileRecord,
 ) -> FileRecord:
     # Imported here: they load libraries that others do not need.
-    from peer.origins.attempts import despite_changes
-    from peer.origins.draft import listing_id
-    from peer.origins.files import OriginFile, describe_all
-    from peer.origins.spool import Spool
-    from peer.origins.whole import reading_alone
+    with LATE_IMPORT:
+        from peer.origins.attempts import despite_changes
+        from peer.origins.draft import listing_id
+        from peer.origins.files import OriginFile, describe_all
+        from peer.origins.spool import Spool
+        from peer.origins.whole import reading_alone
 
     def pause(seconds: float) -> None:
         if (request.cancel or Cancel()).wait(min(seconds, max(request.left_s or seconds, 0))):

@@ -14,6 +14,7 @@ from peer.files import scan
 from peer.origins.source import OriginSource
 from peer.transfer.download.downloader import Download, DownloadOptions
 from peer.transfer.download.request import FetchRequest
+from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 if TYPE_CHECKING:
     from peer.origins.fetching import Read
@@ -40,8 +41,8 @@ class OriginCalls(PeerCalls):
         destination. Serve the result by :meth:`publish_read`. None: the name has no origin, or is
         published by now.
         """
-        from peer.origins.bound_names import read_origin  # only agents call this
-
+        with LATE_IMPORT:
+            from peer.origins.bound_names import read_origin  # only agents call this
         options = DownloadOptions(on_manifest=on_manifest)
         with cancellable(cancel, None, self._closing) as (token, _):
             request = FetchRequest(name, options, seed=True, cancel=token, on_start=on_start)

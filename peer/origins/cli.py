@@ -30,13 +30,14 @@ from tracker_raft.protocol.meta import Metadata
 from tracker_raft.support.output.hints import quoted_command
 from tracker_raft.support.output.printing import echo, with_typed_options
 from tracker_raft.support.output.units import size
+from tracker_raft.support.system.late_imports import LATE_IMPORT
 from tracker_raft.support.system.stopping import stopped_by_signals
 from tracker_raft.support.system.streams import as_text
 
 
 def _url(context: click.Context, parameter: click.Parameter, typed: str) -> str:
-    from peer.origins.urls import encoded_url
-
+    with LATE_IMPORT:
+        from peer.origins.urls import encoded_url
     if "://" not in typed and os.path.lexists(typed):
         raise click.BadParameter(
             "this is a local path, not a URL. Use 'p2p-cluster push PATH --name NAME' for local "
@@ -142,8 +143,8 @@ def publish(
     trackers: str | None,
     as_json: bool,
 ) -> None:
-    from peer.origins.api import publish_url
-
+    with LATE_IMPORT:
+        from peer.origins.api import publish_url
     is_artifact = names_a_registry(url)
     if is_artifact and sha256 is not None:
         raise click.UsageError("an artifact lists its own hashes; leave --sha256 out")

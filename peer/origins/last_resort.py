@@ -13,6 +13,7 @@ from peer.transfer.download.downloader import Download, NoSource
 from peer.transfer.download.interfaces import FindPeers, SomePeers
 from tracker_raft.errors import P2PError
 from tracker_raft.protocol.commands import FileRecord, PeerRecord
+from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 QUIET_S: Final = 1.0
 """The origin is first read after this time without a byte from a peer."""
@@ -61,9 +62,9 @@ class LastResort:
             self._is_spent = not self._record.origin
 
     def _read(self, download: Download) -> None:
-        from peer.origins.files import OriginChanged
-        from peer.origins.rereading import Rereading  # it loads HTTP libraries
-
+        with LATE_IMPORT:
+            from peer.origins.files import OriginChanged
+            from peer.origins.rereading import Rereading  # it loads HTTP libraries
         assert self._record is not None
         self._is_spent = True
         try:

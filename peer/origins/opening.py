@@ -15,6 +15,7 @@ from peer.origins.files import Origin, OriginError, how_to_allow
 from peer.origins.urls import WEB, encoded_url
 from tracker_raft.origins.protocol.image_names import names_a_registry
 from tracker_raft.support.checks import is_plain_path
+from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 _S3 = ("s3://", "s3a://")
 
@@ -23,15 +24,15 @@ def open_origin(url: str, allowed: Sequence[str]) -> Origin:
     """Return the origin that reads ``url``. ``allowed`` has the URL prefixes that this machine's
     settings allow. Raises :class:`OriginError`."""
     # Imported here: they load urllib3, which most commands and agents never need.
-    from peer.origins.credentials import hub_credentials, hub_endpoint, own_credentials
-    from peer.origins.http import HttpOrigin
-    from peer.origins.hub import HubOrigin
-    from peer.origins.local import LocalOrigin
-    from peer.origins.oci.origin import ArtifactOrigin
-    from peer.origins.others import FsspecOrigin
-    from peer.origins.s3 import S3Origin
-    from peer.origins.session import Login, Session
-
+    with LATE_IMPORT:
+        from peer.origins.credentials import hub_credentials, hub_endpoint, own_credentials
+        from peer.origins.http import HttpOrigin
+        from peer.origins.hub import HubOrigin
+        from peer.origins.local import LocalOrigin
+        from peer.origins.oci.origin import ArtifactOrigin
+        from peer.origins.others import FsspecOrigin
+        from peer.origins.s3 import S3Origin
+        from peer.origins.session import Login, Session
     if names_a_registry(url):
         return ArtifactOrigin(url, allowed)
     listed = is_listed(url, allowed)

@@ -18,7 +18,7 @@ from peer.transfer.download.downloader import DownloadOptions
 from peer.transfer.download.request import FetchRequest, Resolved, ResolvedRequest
 from tracker_raft.errors import P2PError
 from tracker_raft.support.system.cancel import interrupting
-from tracker_raft.support.system.late_imports import NO_FORK
+from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 if TYPE_CHECKING:
     from peer.fetching.fetcher import Fetcher
@@ -67,14 +67,14 @@ class OriginSource:
                 state = self._trackers.origin(request.name, deadline_s=ASK_S).origin
         if state is None or not state.url:
             return None
-        with NO_FORK:
+        with LATE_IMPORT:
             from peer.origins.bound_names import resolve_bound
         return resolve_bound(
             fetcher, self._local, self.known, request, state, only_by_agent=only_by_agent
         )
 
     def fetch(self, fetcher: Fetcher, request: FetchRequest) -> Fetched | None:
-        with NO_FORK:
+        with LATE_IMPORT:
             from peer.origins.bound_names import read_to_destination
 
         if (read := read_to_destination(fetcher, request)) is None:
@@ -103,7 +103,7 @@ class OriginSource:
         record = next(hashed, request.record)
         if not (record.origin if record else isinstance(source, Demand)):
             return None
-        with NO_FORK:
+        with LATE_IMPORT:
             from peer.origins.last_resort import LastResort
 
         own = self._local.host.own
@@ -116,9 +116,9 @@ class OriginSource:
         self, name: str, read: Read, scanned: Scanned, on_withdrawn: Callable[[str], object] | None
     ) -> None:
         """Serve and publish what was read, as :meth:`peer.node.Peer.publish_read` does."""
-        from peer.origins.lingering import Lingering
-        from peer.origins.publishing import publish_read
-
+        with LATE_IMPORT:
+            from peer.origins.lingering import Lingering
+            from peer.origins.publishing import publish_read
         if self._lingering is None:
             self._lingering = Lingering(self._service, self._trackers, self._scope)
         publish_read(

@@ -143,11 +143,10 @@ def with_repairs(
     mend: Callable[[P2PError], object],
     *,
     errors: tuple[type[P2PError], ...],
-    times: int = HEALS_MAX,
 ) -> T:
     """Return the result of ``use``. If it raises one of ``errors``, call ``mend`` and try again, up
-    to ``times`` times. After that the error passes through."""
-    for _ in range(times):
+    to :data:`HEALS_MAX` times. After that the error passes through."""
+    for _ in range(HEALS_MAX):
         try:
             return use()
         except errors as error:

@@ -37,8 +37,7 @@ class Pieces(Protocol):
 
 
 def check(file: Pieces, start: int, digest: bytes) -> None:
-    """Raise unless ``digest`` is the hash of the piece that begins at ``start``. Every piece that
-    is read passes here before its bytes leave."""
+    """Raise unless ``digest`` is the hash of the piece that begins at ``start``."""
     if digest != file.hash_at(start):
         raise file.changed()
 

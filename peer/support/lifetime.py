@@ -81,6 +81,8 @@ def managed(cls: _Class) -> _Class:
     members = {name: in_this_process(method) for name, method in methods.items()}
     for name, method in methods.items():  # Python's errors about arguments would name the mixin
         inspect.unwrap(method).__qualname__ = f"{cls.__name__}.{name}"
+        members[name].__qualname__ = f"{cls.__name__}.{name}"  # pickle finds a function by it
+        members[name].__module__ = cls.__module__
     members.update(__init__=built, close=closed, __del__=_dropped)
     for name, member in members.items():
         setattr(cls, name, member)

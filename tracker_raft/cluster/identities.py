@@ -11,6 +11,7 @@ from tracker_raft.errors import Damaged
 from tracker_raft.identity import credentials, own_clusters
 from tracker_raft.identity.credentials import Credentials
 from tracker_raft.identity.signer_trust import SignerTrust
+from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 
 def complete(data_dir: Path, nodes: Iterable[str]) -> None:
@@ -21,8 +22,8 @@ def complete(data_dir: Path, nodes: Iterable[str]) -> None:
     if not missing:
         return
     # Imported here: it is slow, and rarely needed.
-    from tracker_raft.identity.issuer import Issuer
-
+    with LATE_IMPORT:
+        from tracker_raft.identity.issuer import Issuer
     known = own_clusters.tracker_of(data_dir)
     issuer = Issuer.create() if known is None else Issuer.load(known)
     for place in missing:

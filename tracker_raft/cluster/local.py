@@ -46,6 +46,7 @@ from tracker_raft.support.arguments import (
     in_seconds,
 )
 from tracker_raft.support.system import real_time as time
+from tracker_raft.support.system.late_imports import LATE_IMPORT
 from tracker_raft.support.system.own_files import require_own_directory
 
 STOP_GRACE_S = 10.0
@@ -439,8 +440,8 @@ class Cluster:
         Raises :class:`BadRequest`, :class:`LocalError`, and as :meth:`TrackerClient.add_node`.
         Calling it again with the id continues.
         """
-        from tracker_raft.cluster import growth  # few clusters change their members
-
+        with LATE_IMPORT:
+            from tracker_raft.cluster import growth  # few clusters change their members
         deadline_s = in_seconds(deadline_s)
         added = growth.add(self._group, node, deadline_s, progress)
         self._members_changed()
@@ -458,8 +459,8 @@ class Cluster:
 
         Raises as :meth:`TrackerClient.remove_node`.
         """
-        from tracker_raft.cluster import growth  # few clusters change their members
-
+        with LATE_IMPORT:
+            from tracker_raft.cluster import growth  # few clusters change their members
         deadline_s = in_seconds(deadline_s)
         if node in targets.ROLES:
             node = self.pick(node, own=True)
@@ -477,8 +478,8 @@ class Cluster:
         progress: Callable[[str], object] = lambda text: None,
     ) -> str:
         """Add a node as :meth:`add_node`, then remove ``node``. Returns the id of the new node."""
-        from tracker_raft.cluster import growth  # few clusters change their members
-
+        with LATE_IMPORT:
+            from tracker_raft.cluster import growth  # few clusters change their members
         deadline_s = in_seconds(deadline_s)
         until = time.monotonic() + deadline_s
         node = self.pick(node, own=node in targets.ROLES)

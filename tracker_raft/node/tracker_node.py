@@ -38,6 +38,7 @@ from tracker_raft.support.system import descriptors, forks
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system.at_exit import close_at_exit
 from tracker_raft.support.system.cancel import Cancel, interrupted_by, interrupting
+from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 if TYPE_CHECKING:
     from asyncio import AbstractEventLoop
@@ -355,8 +356,8 @@ class TrackerNode:
         """A client of the cluster with this tracker's identity. It fails over to the other
         trackers, as any client does, and closes with this one."""
         # Imported here: the command needs no client, and each module delays its failover.
-        from tracker_raft.client.tracker_client import TrackerClient, selecting
-
+        with LATE_IMPORT:
+            from tracker_raft.client.tracker_client import TrackerClient, selecting
         config = self._started()
         if self._is_closed:
             raise LocalError(f"tracker {self.id} is closed, and so is its client")
@@ -425,8 +426,8 @@ class TrackerNode:
 
     def _fit_process(self, config: NodeConfig) -> NodeConfig:
         """Return ``config`` with limits that suit this process. The tracker starts next."""
-        from tracker_raft.node.tracker import within_descriptors  # it loads the consensus code
-
+        with LATE_IMPORT:
+            from tracker_raft.node.tracker import within_descriptors  # it loads the consensus code
         return within_descriptors(config, descriptors.limit(), is_shared=True)
 
     def _loaded(self) -> None:
@@ -513,8 +514,9 @@ class TrackerNode:
         # Imported here: they load asyncio and the consensus code, which other commands do not need.
         import asyncio
 
-        from tracker_raft.node import loop
-        from tracker_raft.node.tracker import Tracker
+        with LATE_IMPORT:
+            from tracker_raft.node import loop
+            from tracker_raft.node.tracker import Tracker
 
         def bound() -> None:
             if addition is not None:

@@ -42,14 +42,14 @@ from tracker_raft.protocol.sessions import *
 from tracker_raft.protocol.swarm import *
 from tracker_raft.protocol.trackers import *
 from tracker_raft.protocol.write_queue import *
-from tracker_raft.support.system.late_imports import NO_FORK
+from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 if TYPE_CHECKING:
     from tracker_raft.protocol.operation_list import *
 else:
 
     def _all_names() -> dict[str, Any]:
-        with NO_FORK:
+        with LATE_IMPORT:
             from tracker_raft.protocol import operation_list
         return {name: one for name, one in vars(operation_list).items() if name[0] != "_"}
 

@@ -11,6 +11,8 @@ from collections.abc import Callable, Mapping
 from importlib import import_module
 from typing import Any, Final
 
+from tracker_raft.support.system.late_imports import LATE_IMPORT
+
 WINDOWS: Final = "tracker-raft does not run on Windows itself; install it inside WSL 2"
 
 
@@ -44,7 +46,8 @@ def attach(
         if name in module_of:
             if is_windows():
                 raise ImportError(WINDOWS)
-            value = getattr(import_module(_full_name(module_of[name], package)), name)
+            with LATE_IMPORT:
+                value = getattr(import_module(_full_name(module_of[name], package)), name)
             setattr(sys.modules[package], name, value)
             return value
         if name in successors:

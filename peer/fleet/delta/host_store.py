@@ -15,6 +15,7 @@ from peer.tasks import Job, Jobs, Scope
 from peer.tasks.foreign import call_aside
 from peer.transfer.delta.base import Base
 from tracker_raft.errors import P2PError
+from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 WAIT_S: Final = 2.0
 """The longest that a request waits for the look-up of a base. The store may have to verify the
@@ -69,11 +70,11 @@ class HostStore:
 
     def _find(self, content: bytes) -> Base | None:
         # Imported here: few seeders are ever asked for a base that they do not serve.
-        from peer.fleet.agent_socket.connection import AgentFailed, LocalAgent
-        from peer.fleet.agent_socket.location import find_socket
-        from peer.fleet.delta import pushed_files
-        from peer.fleet.store import ContentStore
-
+        with LATE_IMPORT:
+            from peer.fleet.agent_socket.connection import AgentFailed, LocalAgent
+            from peer.fleet.agent_socket.location import find_socket
+            from peer.fleet.delta import pushed_files
+            from peer.fleet.store import ContentStore
         try:
             if (pushed := pushed_files.find(content)) is not None:
                 return pushed if self._may_read(content) else None

@@ -19,6 +19,7 @@ from peer.fleet.store.local.links import link_of
 from peer.fleet.store.local.trees import inside
 from tracker_raft.errors import LocalError
 from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 
 class FoundStore:
@@ -74,6 +75,6 @@ class FoundStore:
         return next(iter(holders_of(self.directory, self._disk)), "")
 
     def running_switch(self, reference: str) -> FileRecord | None:
-        from peer.fleet.store.local.journal import running_switch  # few programs ask
-
+        with LATE_IMPORT:
+            from peer.fleet.store.local.journal import running_switch  # few programs ask
         return running_switch(self.directory, reference, self._disk)

@@ -20,7 +20,7 @@ from tracker_raft.errors import BadRequest, LocalError
 from tracker_raft.protocol.commands import FileRecord
 from tracker_raft.settings import NO_AGENT
 from tracker_raft.support.system import real_time as time
-from tracker_raft.support.system.late_imports import NO_FORK
+from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 if TYPE_CHECKING:
     from peer.fleet.agent_socket.health import Sickness
@@ -71,7 +71,7 @@ class Host:
             return None
         if found is None or found.directory != directory or found.own is not own:
             try:
-                with NO_FORK:
+                with LATE_IMPORT:
                     from peer.fleet.fetching.found_store import FoundStore
             except OSError:  # no descriptor is left, so the store cannot be read either
                 return None
@@ -137,7 +137,7 @@ class Host:
             return linked
         is_lapsed, until_s = self._lapsed.get(reference, (False, -math.inf))
         if time.monotonic() >= until_s:
-            with NO_FORK:
+            with LATE_IMPORT:
                 from peer.fleet.fetching.lapsed_links import has_lapsed
             is_lapsed = not self._agent_runs() and has_lapsed(
                 self._trackers, reference, self._last_agent(), ASK_S
@@ -226,8 +226,8 @@ class Host:
         try:
             bindings.remember(reference, record, self.cluster())
         except LocalError as error:
-            from peer.fleet.store.local.bindings import bindings_for  # the store has loaded it
-
+            with LATE_IMPORT:
+                from peer.fleet.store.local.bindings import bindings_for  # the store has loaded it
             before = self._unrecorded.get(reference)
             self._unrecorded[reference] = bindings_for(reference, record, self.cluster())[-1]
             if before is None or before.record.content != record.content:

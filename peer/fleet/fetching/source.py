@@ -18,7 +18,7 @@ from peer.tasks.foreign import cancelled_after
 from peer.transfer.download.downloader import TICK_S
 from peer.transfer.download.time_limits import for_agent
 from tracker_raft.errors import NotFound
-from tracker_raft.support.system.late_imports import NO_FORK
+from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 if TYPE_CHECKING:
     from peer.content.manifest import Manifest
@@ -51,7 +51,7 @@ class AgentAndStore:
         """Return a client of this machine's agent, or None if there is none for this peer."""
         if self._is_limited or (place := find_socket(self._agent)) is None:
             return None
-        with NO_FORK:
+        with LATE_IMPORT:
             from peer.fleet.agent_socket.connection import OptionalAgent
         return OptionalAgent(place, self._trackers.endpoints, answer_s)
 
@@ -72,7 +72,7 @@ class AgentAndStore:
         store = None if by_itself and not request.is_local else self.store_with(request.content)
         if agent is None and store is None:
             return None
-        with NO_FORK:
+        with LATE_IMPORT:
             from peer.fleet.agent_socket.health import Sickness
             from peer.fleet.fetching.through_agent import AgentFetch
 
@@ -94,7 +94,7 @@ class AgentAndStore:
     def find_linked(
         self, request: ResolvedRequest, copy: LocalCopy
     ) -> tuple[Scanned, Fetched] | None:
-        with NO_FORK:
+        with LATE_IMPORT:
             from peer.fleet.store.local.linked import already_linked, looks_linked
 
         store = self.store_with(request.content)
@@ -105,7 +105,7 @@ class AgentAndStore:
         return copy.find()
 
     def path(self, request: ResolvedRequest, timeout_s: float) -> Path:
-        with NO_FORK:
+        with LATE_IMPORT:
             from peer.fleet.fetching.stored_path import stored_path
         return stored_path(self.host, lambda: self.agent(timeout_s), request, timeout_s)
 
@@ -122,7 +122,7 @@ class AgentAndStore:
     ) -> VersionFile | None:
         content = request.content
         if not request.offline and (agent := self.agent(for_agent(timeout_s))) is not None:
-            with NO_FORK:
+            with LATE_IMPORT:
                 from peer.fleet.fetching.agent_file import open_through
             with cancelled_after(request.left_s) as late:
                 return open_through(agent, content, path, direct, on_demand=on_demand, late=late)
@@ -137,7 +137,7 @@ class AgentAndStore:
         direct: Callable[[float], SeekableFile],
     ) -> VersionFile | None:
         if not request.offline and (agent := self.agent(for_agent(timeout_s))) is not None:
-            with NO_FORK:
+            with LATE_IMPORT:
                 from peer.fleet.fetching.agent_file import open_through
             return open_through(agent, request.content, path, direct)
         if (store := self.store_with(request.content)) is not None:
@@ -150,7 +150,7 @@ class AgentAndStore:
 
 
 def _open_stored(store: ContentStore, content: bytes, path: str) -> VersionFile:
-    with NO_FORK:
+    with LATE_IMPORT:
         from peer.fleet.fetching.stored_file import StoredFileReader
         from peer.reading.file_object import VersionFile
     return VersionFile(StoredFileReader(store, content, path))

@@ -73,6 +73,7 @@ from tracker_raft.protocol.commands import ContentId, PeerRecord
 from tracker_raft.support import deprecated
 from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system import real_time as time
+from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 if TYPE_CHECKING:
     from peer.files.written import WrittenVersions
@@ -567,8 +568,8 @@ class Download:
         replaces = self._options.update and exists(self._destination)
         if self._source is not None or (previous is None and not replaces):
             return None
-        from peer.transfer.delta.receiving import DeltaReceiver  # most fetches have no base
-
+        with LATE_IMPORT:
+            from peer.transfer.delta.receiving import DeltaReceiver  # most fetches have no base
         sender = self._service.deltas
         return DeltaReceiver(store, previous, self._may_read, sender, self._scope.cancel)
 

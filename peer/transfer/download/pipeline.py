@@ -38,6 +38,7 @@ from tracker_raft.protocol.commands import PeerRecord
 from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system import syscalls
+from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 if TYPE_CHECKING:
     from peer.transfer.delta.exchange import DeltaExchange, RunDelta
@@ -352,8 +353,8 @@ class DownloadConnection(BorrowedConnection):
     def _begin_deltas(self) -> None:
         """Learn whether the base has anything in common with the content. No request is
         outstanding."""
-        from peer.transfer.delta.exchange import DeltaExchange  # most fetches have no base
-
+        with LATE_IMPORT:
+            from peer.transfer.delta.exchange import DeltaExchange  # most fetches have no base
         with self._task.changed:
             deltas, has = self._task.deltas, self._task.swarm.has_of(self.peer)
         assert deltas is not None

@@ -69,6 +69,7 @@ from tracker_raft.support.net.admission import (
 from tracker_raft.support.net.tcp import GONE
 from tracker_raft.support.system import descriptors, forks
 from tracker_raft.support.system import real_time as time
+from tracker_raft.support.system.late_imports import LATE_IMPORT
 from tracker_raft.support.system.syscalls import Waker
 
 if TYPE_CHECKING:
@@ -214,8 +215,8 @@ class Seeder:
         """The maker of this seeder's deltas. Most seeders send none, so its first use builds it."""
         if self._deltas is not None:
             return self._deltas
-        from peer.transfer.delta.sending import DeltaSender
-
+        with LATE_IMPORT:
+            from peer.transfer.delta.sending import DeltaSender
         made = DeltaSender(self._served_base, self._other_bases, scope=self._scope)
         with self._lock:
             self._deltas = self._deltas or made

@@ -23,6 +23,7 @@ from tracker_raft.protocol import commands
 from tracker_raft.support.net import blocking_tls
 from tracker_raft.support.system import real_time
 from tracker_raft.support.system.cancel import interrupting
+from tracker_raft.support.system.late_imports import LATE_IMPORT
 from tracker_raft.support.system.this_machine import host_name
 
 ASK_S: Final = 2.0
@@ -50,8 +51,8 @@ class TrackerClock(NamedTuple):
     def authority_problem(self) -> str:
         """Say why the authority is not valid by this clock. The text is empty if it is valid."""
         # Imported here: it is slow, and rarely needed.
-        from tracker_raft.identity.authority import date_problem
-
+        with LATE_IMPORT:
+            from tracker_raft.identity.authority import date_problem
         with suppress(ValueError, OverflowError):
             now = datetime.datetime.fromtimestamp(self.now_s, datetime.UTC)
             return date_problem(self.authority.encode(), now)

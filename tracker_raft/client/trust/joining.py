@@ -53,6 +53,7 @@ from tracker_raft.identity.protection import offer
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.failure_phrases import LAPSED, NOTHING_ISSUED
 from tracker_raft.support.system import real_time as time
+from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 log = logging.getLogger(__name__)
 
@@ -203,8 +204,8 @@ def _enroll(
     line: JoinLine, directory: Path, name: str, tracker: bool, deadline: Deadline
 ) -> Credentials:
     # Imported here: it is slow, and only joining needs it.
-    from tracker_raft.identity.authority import new_key
-
+    with LATE_IMPORT:
+        from tracker_raft.identity.authority import new_key
     kept = credentials.staging(directory) / credentials.KEY
     if kept.exists():
         key = credentials.read(kept)
@@ -227,8 +228,8 @@ def _admit(
     line: JoinLine, key: bytes, name: str, tracker: bool, deadline: Deadline
 ) -> tuple[dict[str, bytes], Reply]:
     """Use ``line`` for ``key``. Return the files of the new credentials, and the reply."""
-    from tracker_raft.identity.authority import request_for  # as in _enroll
-
+    with LATE_IMPORT:
+        from tracker_raft.identity.authority import request_for  # as in _enroll
     config = ClientConfig()
     authority = _authority(line, deadline, config)
     requester = Requester(

@@ -33,6 +33,7 @@ from tracker_raft.identity.renewal import renewal_due
 from tracker_raft.identity.validity import SET_CLOCK, date_of
 from tracker_raft.protocol import commands
 from tracker_raft.support.system import real_time as time
+from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 log = logging.getLogger(__name__)
 
@@ -205,8 +206,8 @@ def _renew(own: Credentials, requester: Requester, deadline: Deadline) -> None:
     if own.principal.role is AccessRole.TRACKER:
         return
     # Imported here: it is slow, and rarely needed.
-    from tracker_raft.identity.authority import request_for
-
+    with LATE_IMPORT:
+        from tracker_raft.identity.authority import request_for
     request = request_for(credentials.read(own.directory / credentials.KEY))
     operation = commands.RenewCertificate(request)
     reply = requester.call(operation, deadline)

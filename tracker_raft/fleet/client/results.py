@@ -21,6 +21,7 @@ from tracker_raft.protocol.fields import check_content, check_int, check_peer
 from tracker_raft.protocol.records import PUBLISHED_MS_MAX
 from tracker_raft.support.as_json import AsJson
 from tracker_raft.support.structs import dataclass
+from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 
 @dataclass(frozen=True, slots=True)
@@ -374,23 +375,23 @@ class Rollout(AsJson):
     def awaited(self) -> tuple[RolloutHost, ...]:
         """The hosts that the rollout waits for: those that are not skipped, and are live or only
         restarting."""
-        from tracker_raft.fleet.client.verdict.tally import UNCOUNTED, standing_of
-
+        with LATE_IMPORT:
+            from tracker_raft.fleet.client.verdict.tally import UNCOUNTED, standing_of
         return tuple(one for one in self.hosts if standing_of(one) not in UNCOUNTED)
 
     @property
     def is_complete(self) -> bool:
         """Whether all :attr:`awaited` hosts have the version, and there is no :attr:`obstacle`."""
-        from tracker_raft.fleet.client.verdict import Status, judge
-
+        with LATE_IMPORT:
+            from tracker_raft.fleet.client.verdict import Status, judge
         return judge(self).status is Status.COMPLETE
 
     @property
     def obstacle(self) -> str:
         """Why the rollout will not complete unless something changes. It is empty if nothing is in
         the way."""
-        from tracker_raft.fleet.client.verdict import judge
-
+        with LATE_IMPORT:
+            from tracker_raft.fleet.client.verdict import judge
         return judge(self).obstacle
 
 

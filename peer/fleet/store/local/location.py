@@ -17,7 +17,7 @@ from pathlib import Path
 
 from peer.fleet.agent_socket.location import sockets_of
 from tracker_raft.settings import NO_AGENT
-from tracker_raft.support.system.late_imports import NO_FORK
+from tracker_raft.support.system.late_imports import LATE_IMPORT
 from tracker_raft.support.system.user_dirs import user_cache, user_state
 
 _log = logging.getLogger(__name__)
@@ -39,10 +39,10 @@ def find_store(agent: str | None) -> Path | None:
 @contextmanager
 def advertised(store: Path, socket: Path) -> Iterator[None]:
     """Let :func:`find_store` find the ``store`` of the agent at ``socket``, also afterwards."""
-    from peer.fleet.store.disk import DISK, Link
-    from peer.fleet.store.local.directory import PATHS
-    from peer.fleet.store.local.places import Kind, record
-
+    with LATE_IMPORT:
+        from peer.fleet.store.disk import DISK, Link
+        from peer.fleet.store.local.directory import PATHS
+        from peer.fleet.store.local.places import Kind, record
     record(Kind.STORE, store)
     record(Kind.SOCKET, socket)
     with suppress(OSError):  # usually it is no link
@@ -87,7 +87,7 @@ def _is_own_store(directory: Path) -> bool:
     try:
         if directory.stat().st_uid != os.geteuid():
             return False
-        with NO_FORK:
+        with LATE_IMPORT:
             from peer.fleet.store.layout import StoreLayout
         return StoreLayout(directory).exists()
     except OSError:

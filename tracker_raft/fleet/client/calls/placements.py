@@ -64,6 +64,7 @@ from tracker_raft.support.arguments import (
     in_seconds,
 )
 from tracker_raft.support.awaiting import run_polls
+from tracker_raft.support.system.late_imports import LATE_IMPORT
 from tracker_raft.support.values import labels_of
 from tracker_raft.versions import IMAGES_SINCE, ROLLOUTS_SINCE, SOFTWARE_SINCE
 
@@ -360,8 +361,8 @@ class PlacementCalls:
         Example:
             >>> rollout = client.wait_for_rollout("models/a@stable", deadline_s="30m")
         """
-        from tracker_raft.fleet.client.waiting import rollout_polls  # few programs wait
-
+        with LATE_IMPORT:
+            from tracker_raft.fleet.client.waiting import rollout_polls  # few programs wait
         polls = rollout_polls(self, name, version=version, progress=progress, deadline_s=deadline_s)
         return run_polls(polls, self._requester.pause)
 

@@ -28,6 +28,7 @@ from tracker_raft.protocol.fields import VERSION_MAX, check_int
 from tracker_raft.protocol.meta import meta_text
 from tracker_raft.support.arguments import Duration
 from tracker_raft.support.output.hints import quoted_command
+from tracker_raft.support.system.late_imports import LATE_IMPORT
 from tracker_raft.versions import OLDEST, ROLLOUTS_SINCE, SOFTWARE_SINCE
 
 if TYPE_CHECKING:
@@ -128,8 +129,8 @@ class SteeringCalls:
         Example:
             >>> undone = client.undo_rollout("models/a@stable")
         """
-        from tracker_raft.fleet.client import undo  # few programs undo a rollout
-
+        with LATE_IMPORT:
+            from tracker_raft.fleet.client import undo  # few programs undo a rollout
         name = placed_name(reference_of(name))
         undo.check_movable(name)
         if version is not None:

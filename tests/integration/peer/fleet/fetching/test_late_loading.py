@@ -29,13 +29,13 @@ with Peer(client=trackers) as giver, Peer(client=trackers) as taker:
 
 FORKING = """
 import os, sys, threading
-from tracker_raft.support.system.late_imports import NO_FORK
+from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 importing, forking = threading.Event(), threading.Event()
 os.register_at_fork(before=forking.set)
 
 def load():
-    with NO_FORK:
+    with LATE_IMPORT:
         importing.set()
         forking.wait()
         import peer.fleet.fetching.found_store
@@ -43,7 +43,7 @@ def load():
 threading.Thread(target=load).start()
 importing.wait()
 if not os.fork():
-    with NO_FORK:
+    with LATE_IMPORT:
         os._exit(not hasattr(sys.modules.get("peer.fleet.fetching.found_store"), "FoundStore"))
 sys.exit(os.waitstatus_to_exitcode(os.wait()[1]))
 """
