@@ -13,6 +13,12 @@ Modules, in reading order
 * :mod:`shelf` keeps the files that a program loads, and :mod:`loaded_copy` copies them to its
   destination. :mod:`programs` tells the programs of one user apart.
 * :mod:`family` lets a follower go on in forked children, and :mod:`fork_hooks` runs at each fork.
-  :mod:`forkers` recognises a server's workers. :mod:`under_gunicorn`, :mod:`under_uwsgi` and
-  :mod:`under_pools` know how those start and end theirs. :mod:`exits` notices how any process ends.
+  :mod:`forkers` recognises a server's workers.
+
+When a worker ends
+------------------
+1. :mod:`exits` notices how any process ends. :mod:`under_gunicorn`, :mod:`under_uwsgi` and
+   :mod:`under_pools` know how those servers start and end their workers.
+2. :mod:`family` decides from that whether the worker has crashed.
+3. :mod:`orders` tells the agent, in :meth:`.orders.Orders.leave`. It also reports each load.
 """

@@ -7,6 +7,8 @@ this module wraps the three calls with which a process ends itself. They work as
 * ``os._exit`` ends the forked workers of pools, and most other forked children.
 * ``signal.raise_signal`` ends uvicorn: after a graceful shutdown, it restores the default action of
   SIGTERM and raises that signal again.
+
+:mod:`.family` judges the end, and :mod:`.orders` reports it.
 """
 
 from __future__ import annotations

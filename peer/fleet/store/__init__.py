@@ -7,7 +7,7 @@ reads one. :mod:`peer.files` verifies the pieces that arrive.
 ::
 
     store = ContentStore(Path("/var/lib/p2p/store"), limit_bytes=200 * 10**9)
-    if store.room_for(content, manifest):                   # evicts what was used longest ago
+    if store.room_for(content, manifest):                   # evicts what it must
         peer.fetch(content, store.incoming(content))
     store.adopt(content, "models/a")
     with store.hold(content) as scanned:                    # not evicted while the block runs
