@@ -162,7 +162,8 @@ def _type_decoder(hint: Any, key: str) -> Callable[[Any], Any]:
     if hint is bytes:
         return partial(check_bytes, key)
     if isinstance(hint, GenericAlias):
-        assert hint.__origin__ is tuple, f"{key} needs sent_as(read=...)"
+        if hint.__origin__ is not tuple:
+            raise TypeError(f"{key} needs sent_as(read=...)")
         item = _type_decoder(get_args(hint)[0], key)
         return lambda values: tuple(map(item, values))
     if hint is str or issubclass(hint, Enum):
@@ -220,7 +221,8 @@ def _rule_for(
     may_be_none = isinstance(hint, UnionType)
     if may_be_none:
         hint, *others = get_args(hint)
-        assert others == [NoneType], f"{field.name} has several types, so the call must give it"
+        if others != [NoneType]:
+            raise TypeError(f"{field.name} has several types, so the call must give it")
     key = sent.key or (field.name.removesuffix("_s") + "_ms" if hint is float else field.name)
     is_required = sent.required or (field.default is dataclasses.MISSING and not may_be_none)
     read = sent.read or (is_true if hint is bool and not is_required else _type_decoder(hint, key))
