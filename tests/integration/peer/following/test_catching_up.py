@@ -206,9 +206,9 @@ def test_versions_that_retention_drops_before_their_fetch_begins_still_arrive(
     with Peer(trackers, agent=False) as host:
         verified = host.fetcher.resolver.verified
 
-        def then_release(*arguments):
-            newest = verified(*arguments)
-            if later:
+        def then_release(record, asked, *arguments):
+            newest = verified(record, asked, *arguments)
+            if later and asked.endswith("@latest"):
                 trainer.release(later.pop())
             return newest
 
