@@ -681,12 +681,13 @@ def test_the_move_into_the_store_does_not_look_like_damage(
         running_agent(tmp_path / "store", trackers, socket, watch_s=3600) as agent,
         peer_of(trackers, agent=str(socket)) as peer,
     ):
-        monitor = agent.peer.sources.service.start().monitor
+        service = agent.peer.sources.service.start()
         adopt, listed = agent.store.adopt, []
 
         def adopt_and_look(content, name):
+            service.lease.join(content, complete=False)  # a quick download may end unannounced
             stored = adopt(content, name)
-            monitor._step(0.0)
+            service.monitor._step(0.0)
             listed.extend(one.peer for one in trackers.peers(content).peers)
             return stored
 
