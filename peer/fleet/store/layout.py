@@ -4,15 +4,14 @@
 
     format                   the number of this layout, in a line. A store without it has format 1
     files/ab/abcd...         each different file once, read-only, named by its key, with a marked
-                             time (:mod:`peer.fleet.store.file_times`); else it is hashed before its
-                             use
+                             time (:mod:`.file_times`); else it is hashed before its use
     contents/ID/             a stored content. All of its files are in files/
         manifest             the time of its last use is that of this file
         names                the names it was asked for by, one in a line
         pinned               exists if it is pinned
-        lent                 exists if a job has asked for its path
-        (:mod:`peer.fleet.store.lending`) dropped              its date is the last at which the
-        agent assumes such a request verifying            the piece that a verification has reached
+        lent                 exists if a job has asked for its path (:mod:`.lending`)
+        dropped              its date is the last at which the agent assumes such a request
+        verifying            the piece that a verification has reached
         verified             when all of it was verified last, and whether it was synced
     incoming/ID/             a content of which files are missing, otherwise as above
         content              what has arrived
@@ -22,10 +21,11 @@
     removed/                 what is being removed
     placed                   the ids of the contents that are placed here, one in a line
     holder                   under which peer id trackers count its copies
-    (:mod:`peer.fleet.agent.guard`) switches/                the agent's journal
-    (:mod:`peer.fleet.store.local.journal`) links/                   the last versions of each link
-    (:mod:`peer.fleet.store.local.link_history`) lending                  a named pipe to the
-    running agent lock                     its time advances with each change
+                             (:mod:`peer.fleet.agent.guard`)
+    switches/                the agent's journal (:mod:`.local.journal`)
+    links/                   the last versions of each link (:mod:`.local.link_history`)
+    lending                  a named pipe to the running agent
+    lock                     its time advances with each change
 
 Rules
 -----
