@@ -86,3 +86,8 @@ def test_a_malformed_reply_leaves_the_outcome_of_a_write_unknown(body):
 def test_an_error_names_the_key():
     with pytest.raises(BadRequest, match="left is str, expected a whole number"):
         read_key(Lookup("a"), reply({"left": "1"}), "left", int)
+
+
+def test_a_number_that_overflows_is_a_malformed_reply():
+    with pytest.raises(BadRequest, match="cannot be decoded"):
+        read_key(Lookup("a"), reply({"clients": float("inf")}), "clients", lambda one: int(one))

@@ -60,3 +60,10 @@ def test_the_operations_of_all_parts_are_found_in_commands():
 def test_a_module_that_never_existed_is_not_found():
     with pytest.raises(ModuleNotFoundError):
         import_module("peer.download.nothing")
+
+
+@pytest.mark.parametrize("name", ["push", "path", "has", "fetch"])
+def test_a_method_of_a_peer_is_pickled_by_its_released_name(name):
+    method = getattr(peer.Peer, name)
+    assert (method.__module__, method.__qualname__) == ("peer.node", f"Peer.{name}")
+    assert pickle.loads(pickle.dumps(method)) is method  # noqa: S301 these bytes are the test's own
