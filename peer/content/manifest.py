@@ -34,6 +34,7 @@ from bisect import bisect_left
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import field
 from enum import StrEnum
+from functools import cached_property
 from typing import Any, NoReturn
 
 import msgpack
@@ -117,6 +118,11 @@ class Manifest:
         file."""
         start = piece_of_file * HASH_BYTES
         return self.files[file].hashes[start : start + HASH_BYTES]
+
+    @cached_property
+    def id(self) -> bytes:
+        """The content id: 32 bytes."""
+        return content_id(self.encode())
 
     def encode(self) -> bytes:
         """Return the canonical encoding. Raises :class:`TooLarge` beyond the limit."""

@@ -43,6 +43,9 @@ SLICE_FILES = 256
 HashProgress = Callable[[int, int], object]
 """A callback that gets the hashed and the total bytes. It is called from any thread, one call at a
 time."""
+KnownHashes = Callable[[str, bytes, int], bytes | None]
+"""A function that gets a file's path in the tree, its stamps and the piece size. It returns the
+joined piece hashes of that file, or None if it must be read."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,18 +67,20 @@ def scan(
     threads: int | None = None,
     cache: HashCache | None = None,
     rehash: bool = False,
+    known: KnownHashes | None = None,
 ) -> Scanned:
     """Walk and hash all of ``path``, a file or a directory. If it is a link, it is followed.
 
     ``follow_links`` replaces links inside a directory by their targets. ``piece_bytes`` is a power
     of two, and None chooses it by the largest file. ``cache`` supplies known hashes and stores new
-    ones, and ``rehash`` ignores the known ones. Nothing but the cache is written.
+    ones, and ``rehash`` ignores the known ones. ``known`` supplies hashes in place of a cache.
+    Nothing but the cache is written.
 
     Raises :class:`BadRequest` for anything that a manifest cannot hold, and :class:`LocalError` for
     files that cannot be read or that change meanwhile.
     """
     found = list_path(path, follow_links, None)
-    return _manifest_of(found, piece_bytes, progress, threads, cache, rehash)
+    return _manifest_of(found, piece_bytes, progress, threads, cache, rehash, known)
 
 
 def scan_without_times(path: Path, piece_bytes: int | None, progress: HashProgress) -> Scanned:
@@ -119,6 +124,7 @@ def _manifest_of(
     threads: int | None,
     cache: HashCache | None,
     rehash: bool,
+    known: KnownHashes | None = None,
 ) -> Scanned:
     names = sorted(found.files, key=str.encode)
     each = [found.files[name] for name in names]
@@ -128,7 +134,10 @@ def _manifest_of(
     check_manifest_size(names, sources, found.directories, found.links, piece_bytes)
     hasher = _Hasher(sources, piece_bytes, progress)
     threads = threads or os.cpu_count() or 1
-    if cache is None or sum(source.size for source in sources) < CONTENT_BYTES_MIN:
+    if known is not None:
+        recalled = (known(name, found.files[name].stamps, piece_bytes) for name in names)
+        hashes = hasher.run(threads, recalled)
+    elif cache is None or sum(source.size for source in sources) < CONTENT_BYTES_MIN:
         hashes = hasher.run(threads)
     else:
         remembered = cache.recall(found.top, piece_bytes, rehash=rehash)

@@ -171,6 +171,9 @@ class DownloadOptions:
     """Whether other peers may fetch the pieces that have arrived."""
     outcome: str = ""
     """What an error says about the result of a download whose destination is only temporary."""
+    earlier: Sequence[Manifest] = ()
+    """The manifests of versions that this one may resemble, the likeliest first. A peer that has
+    one of them sends only the difference from it."""
 
 
 DEFAULTS = DownloadOptions()
