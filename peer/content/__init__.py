@@ -17,4 +17,5 @@ Modules, in reading order
 3. :mod:`.ranges` stores sets of such numbers.
 4. :mod:`.tree` shows the paths of a manifest as directories and links.
 5. :mod:`.file_filter` selects the files of a tree that ``--include`` names.
+6. :mod:`.editing` makes a manifest from an older one and a few changes.
 """

@@ -21,7 +21,7 @@ Rules
 * The target of a link is relative and stays inside the tree. ``..`` is allowed only at its start:
   the directory of a link is a real one, so leading ``..`` segments are reliable, whereas ``a/..``
   leads anywhere if ``a`` is itself a link.
-* Every :class:`Manifest` object is valid: the checks run in its constructor.
+* Every :class:`Manifest` object is valid: the checks run in its constructor, or in :mod:`.editing`.
 
 The format is final: any change here changes the id of every content
 (``tests/interop/test_golden_manifests.py``, ``docs/manifest.md``).
@@ -34,7 +34,6 @@ from bisect import bisect_left
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import field
 from enum import StrEnum
-from functools import cached_property
 from typing import Any, NoReturn
 
 import msgpack
@@ -94,10 +93,38 @@ class Manifest:
         _check_shape(self)
         _check_files(self.files, self.piece_bytes)
         _check_paths(self)
+        self._complete()
+
+    @classmethod
+    def _with_unchecked_paths(
+        cls,
+        kind: Kind,
+        piece_bytes: int,
+        files: tuple[FileEntry, ...],
+        directories: tuple[str, ...],
+        links: tuple[Symlink, ...],
+        changed: Iterable[FileEntry],
+    ) -> Manifest:
+        """Make a manifest for :mod:`.editing`, which checks the paths. All files but ``changed``
+        come from a valid manifest."""
+        made = object.__new__(cls)
+        vars(made).update(
+            kind=kind, piece_bytes=piece_bytes, files=files, directories=directories, links=links
+        )
+        _check_shape(made)
+        _check_files(changed, piece_bytes)
+        made._complete()
+        return made
+
+    def _complete(self) -> None:
         for link in self.links:
             check_target(link.path, link.target)
         sizes = [entry.size for entry in self.files]
+        check_int("size of all files", sum(sizes), 0, LIMITS.size_max)
         object.__setattr__(self, "pieces", PieceMap(sizes, self.piece_bytes))
+
+    def __getstate__(self) -> dict[str, Any]:
+        return {key: value for key, value in vars(self).items() if key not in ("_id", "_encoded")}
 
     @property
     def size(self) -> int:
@@ -119,19 +146,30 @@ class Manifest:
         start = piece_of_file * HASH_BYTES
         return self.files[file].hashes[start : start + HASH_BYTES]
 
-    @cached_property
+    # Not cached_property: before Python 3.12 it holds one lock for all objects, also across a fork.
+    @property
     def id(self) -> bytes:
         """The content id: 32 bytes."""
-        return content_id(self.encode())
+        found: bytes | None = vars(self).get("_id")
+        if found is None:
+            found = vars(self)["_id"] = content_id(self.encode())
+        return found
 
     def encode(self) -> bytes:
-        """Return the canonical encoding. Raises :class:`TooLarge` beyond the limit."""
+        """Return the canonical encoding, which is made only once. Raises :class:`TooLarge` beyond
+        the limit."""
+        found: bytes | None = vars(self).get("_encoded")
+        if found is None:
+            found = vars(self)["_encoded"] = self._packed()
+        return found
+
+    def _packed(self) -> bytes:
         packed: bytes = msgpack.packb(
             {
                 "format": FORMAT,
                 "kind": str(self.kind),
                 "piece_bytes": self.piece_bytes,
-                "files": [[e.path, e.size, e.executable, e.hashes] for e in self.files],
+                "files": [(e.path, e.size, e.executable, e.hashes) for e in self.files],
                 "directories": self.directories,
                 "links": [[link.path, link.target] for link in self.links],
             },
@@ -240,7 +278,6 @@ def _check_shape(manifest: Manifest) -> None:
 
 
 def _check_files(files: Iterable[FileEntry], piece_bytes: int) -> None:
-    total = 0
     for entry in files:
         check_int("size", entry.size, 0, LIMITS.size_max)
         if type(entry.executable) is not bool:
@@ -251,8 +288,6 @@ def _check_files(files: Iterable[FileEntry], piece_bytes: int) -> None:
                 f"file {entry.path!r} of {entry.size} bytes has {pieces} pieces of {piece_bytes}, "
                 f"but its hashes do not have {pieces} × {HASH_BYTES} bytes"
             )
-        total += entry.size
-    check_int("size of all files", total, 0, LIMITS.size_max)
 
 
 def _check_paths(manifest: Manifest) -> None:
@@ -305,6 +340,8 @@ def decode(data: bytes | bytearray) -> Manifest:
         raise BadRequest(f"manifest is not msgpack: {type(error).__name__}: {error}") from None
     if manifest.encode() != data:
         raise BadRequest("manifest is not in its canonical form")
+    if type(data) is bytes:  # the caller may keep it too, and one copy is enough
+        vars(manifest)["_encoded"] = data
     return manifest
 
 
