@@ -276,7 +276,9 @@ class Peer(FleetCalls, OriginCalls):
             on_withdrawn: Receives the reason, in another thread, when a served file has changed and
                 this peer has stopped serving it. With ``watch``, only when the share has ended.
             watch: Publish a new version whenever edits have settled, without the swap and lock
-                files of editors. The share ends if somebody else changes or places the name.
+                files of editors. The share ends if somebody else changes or places the name. It
+                needs no ``replace`` if the newest version is from an ended watched share of this
+                machine, with the same path, patterns and ``follow_links``.
             on_published: With ``watch``, receives each later version, in another thread.
 
         Returns:

@@ -87,7 +87,9 @@ WATCH_CURE = (
     "--watch",
     is_flag=True,
     help="Publish a new version whenever edits have settled. Leaves out the swap and lock files "
-    "of editors, refuses pushed or placed names, and fails once somebody else publishes NAME.",
+    "of editors, refuses pushed or placed names, and fails once somebody else publishes NAME. "
+    "Needs no --replace to go on after an ended --watch of this machine with the same PATH and "
+    "patterns.",
 )
 @click.option(
     "--tag", metavar="TAG", callback=checked(check_tag), help="Move this tag to the version."

@@ -202,14 +202,14 @@ def publish_one(
                 **described,
             ).file
         if tag is not None:
-            _move_tag(trackers, version, tag)
+            move_tag(trackers, version, tag)
     except BaseException:
         serving.release(content.id, holder)
         raise
     return version
 
 
-def _move_tag(trackers: Trackers, version: FileRecord, tag: str) -> None:
+def move_tag(trackers: Trackers, version: FileRecord, tag: str) -> None:
     try:
         trackers.tag(version.name, tag, version.version)
     except P2PError as error:

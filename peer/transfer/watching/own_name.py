@@ -1,23 +1,26 @@
 """Publishes the next version of a watched name, unless the name has become somebody else's.
 
 Each version makes retention drop an old one, and a watched share publishes without being asked. So
-it builds only on its own last version, which the trackers check in the write itself. It stays away
-from names that agents keep, because an edit would then release to a fleet, or cost it a version.
+it builds only on its own last version, which the trackers check in the write itself. That version
+may be from an earlier run of the same share. It stays away from names that agents keep, because an
+edit would then release to a fleet, or cost it a version.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 from contextlib import suppress
-from typing import Any, Final
+from typing import Any, Final, Self
 
 from peer.files.shared_files import Content
+from peer.transfer.announce.publishing import move_tag
+from peer.transfer.watching.records import Recorder
 from tracker_raft.client import TrackerClient
 from tracker_raft.client.calls.publishing import publish_after
 from tracker_raft.client.features import META_FEATURE, supports
-from tracker_raft.errors import Busy, Conflict, NotFound, Unsupported
+from tracker_raft.errors import Busy, Conflict, NotFound, Unavailable, Unsupported
 from tracker_raft.protocol import commands
-from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.commands import FileRecord, check_tag
 from tracker_raft.protocol.meta import checked_meta, meta_text
 
 STAGED_MAX: Final = 32
@@ -70,6 +73,12 @@ def _running_push(client: TrackerClient, name: str) -> str:
     return ""
 
 
+def _publishing(name: str, content: Content, meta: str, *, replace: bool) -> commands.Publish:
+    manifest = content.manifest
+    sizes = manifest.size, len(content.encoded), manifest.piece_bytes
+    return commands.Publish(name, content.id, *sizes, replace=replace, meta=meta)
+
+
 class OwnName:
     """The name of a watched share. ``record`` is the version that it has published last."""
 
@@ -77,15 +86,54 @@ class OwnName:
         self,
         client: TrackerClient,
         record: FileRecord,
+        recorder: Recorder,
         tag: str | None,
-        meta: Mapping[str, Any] | None,
+        meta: str,
     ) -> None:
         self.record = record
-        self._client = client
+        self._client, self._recorder = client, recorder
         self._tag, self._tagged = tag, record.version
-        self._meta = meta_text(checked_meta(meta)) if meta else ""
+        self._meta = meta
         self._sent: set[bytes] = set()
         """The contents of the writes whose outcome is unknown. At most one of them can happen."""
+
+    @classmethod
+    def first(
+        cls,
+        client: TrackerClient,
+        name: str,
+        content: Content,
+        recorder: Recorder,
+        *,
+        replace: bool,
+        tag: str | None,
+        meta: Mapping[str, Any] | None,
+    ) -> Self:
+        """Publish the first version of a share. Without ``replace``, it follows other files only if
+        an earlier run of the same share has published them. Raises as ``Peer.share``."""
+        if tag is not None:
+            check_tag(tag)
+        text, newest, after = meta_text(checked_meta(meta)) if meta else "", None, 0
+        with suppress(NotFound):
+            newest = client.lookup(name)
+        if recorder.begin(newest) and newest is not None and not replace:
+            require_free(client, name)  # hashing may have taken long
+            after = newest.version
+        operation = _publishing(name, content, text, replace=replace or bool(after))
+        recorder.sending(content.id)
+        try:
+            record = publish_after(client, operation, after).file
+        except Conflict as error:
+            if not isinstance(error, Unavailable):
+                recorder.refused()
+                if recorder.obstacle and not replace:
+                    error.message = f"{recorder.obstacle}. {error.message}"
+                    error.args = (error.message,)
+            raise
+        recorder.published(record)
+        if tag is not None:
+            move_tag(client, record, tag)
+        return cls(client, record, recorder, tag, text)
 
     def check(self, deadline_s: float | None = None) -> None:
         """Raise :class:`NameLost` unless the newest version is this share's. Errors of the trackers
@@ -106,7 +154,7 @@ class OwnName:
         """Make ``content`` the newest version, and move the tag to it. After an error of the
         trackers, the same call continues. Raises :class:`NameLost`."""
         self.check()
-        name, manifest = self.record.name, content.manifest
+        name = self.record.name
         is_new = content.id != self.record.content
         is_untagged = self._tagged != self.record.version and self._tag is not None
         if (is_new or is_untagged) and (why := _why_kept(self._client, name)):
@@ -115,11 +163,8 @@ class OwnName:
             if why := _running_push(self._client, name):
                 raise Busy(f"{why}, and that goes first")
             self._sent.add(content.id)
-            operation = commands.Publish(
-                *(name, content.id, manifest.size, len(content.encoded), manifest.piece_bytes),
-                replace=True,
-                meta=self._meta,
-            )
+            self._recorder.sending(content.id)
+            operation = _publishing(name, content, self._meta, replace=True)
             self._published(publish_after(self._client, operation, self.record.version).file)
         if self._tag is not None and self._tagged != self.record.version:
             self._client.tag(name, self._tag, self.record.version)
@@ -128,3 +173,4 @@ class OwnName:
     def _published(self, record: FileRecord) -> None:
         self.record = record
         self._sent.clear()
+        self._recorder.published(record)

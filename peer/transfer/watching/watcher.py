@@ -22,9 +22,10 @@ from peer.files.listing import Listing, list_path, walk, warnings_of
 from peer.files.selection import Selection
 from peer.support.boundary import BOUNDARY
 from peer.tasks import PathWatch
-from peer.transfer.announce.publishing import Shared, publish_one
+from peer.transfer.announce.publishing import Shared
 from peer.transfer.announce.service import SharingService, Withdrawn
 from peer.transfer.watching.own_name import NameLost, NotWatchable, OwnName, require_free
+from peer.transfer.watching.records import Recorder
 from peer.transfer.watching.settling import Settling, State, WatchedSelection
 from tracker_raft.errors import BadRequest, Forbidden, LocalError, NotFound, P2PError
 from tracker_raft.protocol.commands import FileRecord, check_new_name
@@ -126,22 +127,21 @@ class Watcher:
                 f"{error}; nothing was shared. Try again when the edit is over. If that file "
                 f"always changes, exclude it"
             ) from error
+        self._recorder = Recorder(self._name, listing)
         self._events, self._scope = PathWatch(self._woken.set), self._service.child_scope()
         try:
             self._is_notified = self._events.cover_directories(_directories(listing))
-            record = publish_one(
-                *(self._client, self._service, self._name, scanned),
+            content = self._service.serve(scanned, self._wake, holder=self)
+            self._settled: bytes = content.id
+            self._held[content.id] = time.monotonic()
+            self._own = OwnName.first(
+                *(self._client, self._name, content, self._recorder),
                 replace=replace,
-                on_withdrawn=self._wake,
-                holder=self,
                 tag=self._tag,
                 meta=self._meta,
             )
-            self._settled: bytes = record.content
-            self._held[record.content] = time.monotonic()
-            self._own = OwnName(self._client, record, self._tag, self._meta)
             ends = (lambda _: self.close()), (lambda _: self.is_running)
-            self._shared = _Watched(record, Path(path), address, *ends)
+            self._shared = _Watched(self._own.record, Path(path), address, *ends)
             self._scope.spawn("peer-share-watch", self._run)
         except BaseException:
             self.close()
@@ -170,6 +170,7 @@ class Watcher:
         if self._service.is_inherited:
             return
         self._scope.close()
+        self._recorder.close()
         for one in list(self._held):
             self._service.release(one, self)
         self._held.clear()
@@ -180,7 +181,7 @@ class Watcher:
     def _run(self) -> None:
         cancel = self._scope.cancel
         try:
-            with closing(self._events), cancel.waking(self._woken.set):
+            with closing(self._recorder), closing(self._events), cancel.waking(self._woken.set):
                 self._watch()
         except (NameLost, Forbidden) as error:
             if not cancel.is_set():

@@ -164,5 +164,5 @@ def _record_of(file: NewFile, version: object, meta: Meta, about: dict[str, Any]
 
 def publish_after(client: PublishingCalls, operation: commands.Publish, newest: int) -> Published:
     """Run ``operation`` only while ``newest`` is the name's newest version, or else raise
-    :class:`Conflict`. It needs cluster version 7."""
+    :class:`Conflict`. It needs cluster version 7. 0 sets no condition."""
     return client._publish(dataclasses.replace(operation, expected_newest=newest), None)

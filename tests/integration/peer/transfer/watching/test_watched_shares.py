@@ -121,8 +121,8 @@ def test_a_write_whose_reply_was_lost_is_not_taken_for_anothers(ann, docs, monke
         raise OutcomeUnknown("lost")
 
     publish_after = own_name.publish_after
-    monkeypatch.setattr(own_name, "publish_after", without_reply)
     shared = ann.share(docs, watch=True, tag="live")
+    monkeypatch.setattr(own_name, "publish_after", without_reply)
     save(docs / "sub/report", "two")
     wait_until(lambda: ann.client.lookup("docs@live").version == 2, "the tag")
     assert shared.is_serving and len(ann.client.versions("docs")) == 2

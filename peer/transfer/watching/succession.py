@@ -1,0 +1,112 @@
+"""Decides whether a watched share may go on where a recorded one has ended. Pure.
+
+It may if the recorded share has published the name's newest version, on the same host, from the
+same path and with the same choice of files. The tag and the metadata choose no files, so they may
+differ. An edit of ``.p2pignore`` is an edit like any other, as it is while a share runs.
+"""
+
+from __future__ import annotations
+
+import json
+import shlex
+from collections.abc import Iterator
+from typing import Final, NamedTuple
+
+from tracker_raft.protocol.commands import FileRecord
+
+SENT_MAX: Final = 32
+"""How many writes of unknown outcome a record holds."""
+
+
+class Terms(NamedTuple):
+    """What decides the files of a share. The path has no symlinks, and the patterns are sorted."""
+
+    host: str
+    path: str
+    kind: str
+    include: tuple[str, ...]
+    exclude: tuple[str, ...]
+    follow_links: bool
+
+    def differences(self, later: Terms) -> Iterator[str]:
+        """Yield a phrase for each of these terms that ``later`` does not have."""
+        if self.host != later.host:
+            yield f"ran on the host {self.host}, not on {later.host}"
+        if self.path != later.path:
+            yield f"had the path {self.path}, not {later.path}"
+        elif self.kind != later.kind:
+            yield f"found a {self.kind} at that path, not a {later.kind}"
+        before, now = self._options(), later._options()
+        if lost := [one for one in before if one not in now]:
+            yield f"had {' '.join(lost)}"
+        if added := [one for one in now if one not in before]:
+            yield f"did not have {' '.join(added)}"
+
+    def _options(self) -> list[str]:
+        return [
+            *(f"--include {shlex.quote(one)}" for one in self.include),
+            *(f"--exclude {shlex.quote(one)}" for one in self.exclude),
+            *(["--follow-links"] if self.follow_links else []),
+        ]
+
+
+class ShareRecord(NamedTuple):
+    """What a watched share has published last, and what it may have published since."""
+
+    terms: Terms
+    mount: str
+    """The mount point of the disk that held the path."""
+    version: int = 0
+    content: str = ""
+    published_ms: int = 0
+    """It tells this version from an equal one of another cluster, or of a name that was removed
+    and published again."""
+    sent: tuple[str, ...] = ()
+    """The contents of the writes whose outcome is unknown. Their number is above ``version``."""
+
+    def covers(self, newest: FileRecord) -> bool:
+        """Return whether ``newest`` is this share's version."""
+        content = newest.content.hex()
+        if newest.version > self.version:
+            return content in self.sent
+        found = newest.version, content, newest.published_ms
+        return found == (self.version, self.content, self.published_ms)
+
+    def sending(self, content: bytes) -> ShareRecord:
+        sent = dict.fromkeys((*self.sent, content.hex()))
+        return self._replace(sent=tuple(sent)[-SENT_MAX:])
+
+    def having(self, own: FileRecord) -> ShareRecord:
+        return ShareRecord(self.terms, self.mount, own.version, own.content.hex(), own.published_ms)
+
+    def encode(self) -> bytes:
+        return json.dumps({**self._asdict(), "terms": self.terms._asdict()}).encode()
+
+
+def decode(text: str) -> ShareRecord | None:
+    """Return the record in ``text``, or None if it is damaged or has another format."""
+    try:
+        fields = json.loads(text, object_hook=_with_tuples)
+        found = ShareRecord(**{**fields, "terms": Terms(**fields["terms"])})
+    except (ValueError, TypeError, KeyError, RecursionError):
+        return None
+    terms = found.terms
+    lists = terms.include, terms.exclude, found.sent
+    if not all(isinstance(one, tuple) for one in lists) or not isinstance(found.version, int):
+        return None
+    texts = found.mount, *terms.include, *terms.exclude
+    return found if all(isinstance(one, str) for one in texts) else None
+
+
+def _with_tuples(fields: dict[str, object]) -> dict[str, object]:
+    return {key: tuple(one) if isinstance(one, list) else one for key, one in fields.items()}
+
+
+def obstacle(earlier: ShareRecord, terms: Terms, *, is_mounted: bool) -> str:
+    """Return why a share with ``terms`` is not the one that has ended, and the remedy, or "".
+    ``is_mounted`` says whether the recorded mount point still is one."""
+    if differences := [*earlier.terms.differences(terms)]:
+        return f"{', and '.join(differences)}. To go on with it, start it as before"
+    if not is_mounted:
+        return f"had its files on a disk at {earlier.mount}. To go on with it, mount that disk"
+    return ""
