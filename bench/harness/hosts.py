@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
-from typing import TypeVar
+from typing import IO, TypeVar
 
 import click
 
@@ -38,6 +38,7 @@ class Host:
         self._ends = ends
         self.hub: Namespace | None = None
         self.started: list[subprocess.Popen[bytes]] = []
+        self._logs: dict[subprocess.Popen[bytes], Path] = {}
         (home / "run").mkdir(parents=True, mode=0o700)
         foreign = re.compile(r"P2P_|XDG_|PYTHONDONTWRITEBYTECODE|\w+_proxy$", re.IGNORECASE)
         self.environment = {
@@ -69,25 +70,34 @@ class Host:
         """``p2p-cluster WORDS``."""
         return self.run(*PROGRAM, *words)
 
+    def spawn(self, command: Iterable[object], output: IO[bytes]) -> subprocess.Popen[bytes]:
+        """Start a program in the home. The caller must end it."""
+        return subprocess.Popen(
+            [*self.space.enter, *map(str, command)],
+            cwd=self.home,
+            env=self.environment,
+            stdin=subprocess.DEVNULL,
+            stdout=output,
+            stderr=output,
+        )
+
     def start(self, *command: object, ready: str = "") -> subprocess.Popen[bytes]:
         """Start a program that stays, and wait until it has printed ``ready``."""
         log = self.home / f"{time.monotonic_ns()}.log"
         with log.open("wb") as output:
-            process = subprocess.Popen(
-                [*self.space.enter, *map(str, command)],
-                cwd=self.home,
-                env=self.environment,
-                stdin=subprocess.DEVNULL,
-                stdout=output,
-                stderr=output,
-            )
+            process = self.spawn(command, output)
         self.started.append(process)
+        self._logs[process] = log
         self._ends.callback(process.wait)
         self._ends.callback(process.kill)
         wait_until(lambda: ready in log.read_text() or process.poll() is not None, f"{command}")
         if process.poll() is not None:
             raise RuntimeError(f"{self.name}: {command}: {log.read_text()}")
         return process
+
+    def output(self, process: subprocess.Popen[bytes]) -> str:
+        """Return what a program of :meth:`start` has printed so far."""
+        return self._logs[process].read_text()
 
     def serve(self, *words: object) -> subprocess.Popen[bytes]:
         """``p2p-cluster share`` or ``agent``, from the moment it serves."""
@@ -150,6 +160,14 @@ def hosts(
 ) -> Iterator[list[Host]]:
     """``count`` hosts that run the code in ``source``. The first one runs the tracker and has
     joined as an operator, the others as publishers."""
+    with bare_hosts(count, folder, source) as made:
+        _form_cluster(made, tracker_nice)
+        yield made
+
+
+@contextmanager
+def bare_hosts(count: int, folder: Path, source: Path = ROOT) -> Iterator[list[Host]]:
+    """``count`` hosts on which nothing runs yet. They reach only each other."""
     if (why := why_unavailable()) is not None:
         raise click.UsageError(why)
     with ExitStack() as ends:
@@ -163,7 +181,6 @@ def hosts(
             host.space.ip(
                 "link set lo up", f"addr add {host.address}/24 dev eth0", "link set eth0 up"
             )
-        _form_cluster(made, tracker_nice)
         yield made
 
 

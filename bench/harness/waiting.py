@@ -22,12 +22,14 @@ def wait_until(
         time.sleep(poll_s)
 
 
-def wait_quiet(cpu_s: Callable[[], float]) -> None:
+def wait_quiet(
+    cpu_s: Callable[[], float], quiet_s: float = QUIET_S, max_s: float = QUIET_MAX_S
+) -> None:
     """Wait until the CPU time of some processes is flat."""
-    until_s, before_s = time.monotonic() + QUIET_MAX_S, cpu_s()
+    until_s, before_s = time.monotonic() + max_s, cpu_s()
     while time.monotonic() < until_s:
-        time.sleep(QUIET_S)
+        time.sleep(quiet_s)
         now_s = cpu_s()
-        if now_s - before_s < QUIET_SHARE * QUIET_S:
+        if now_s - before_s < QUIET_SHARE * quiet_s:
             return
         before_s = now_s

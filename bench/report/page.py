@@ -28,6 +28,7 @@ GROUPS = {
     "One download": ("large-file", "small-file", "many-files", "capped-flows", "far-seeder"),
     "CPU time and memory": ("cpu", "lock", "lock-shard", "memory"),
     "New versions": ("step", "deltas", "data-set"),
+    "Edits in a shared folder": ("edit", "edit-100000", "edit-large", "edit-update"),
     "Mirrors": ("mirror", "image-fleet", "image-requests", "image-alone", "image-memory"),
     "Trackers": ("failed-leader", "hanging-disk", "writes"),
 }

@@ -15,6 +15,7 @@ from typing import NamedTuple
 
 from bench.harness.hosts import PROGRAM, Host, hosts, on_each
 from bench.harness.measure import ROOT, random_file
+from bench.harness.meters import own_cpu_s
 from bench.harness.waiting import LIMIT_S, wait_until
 from bench.report.fleet import TRACKER_NICE
 
@@ -41,12 +42,6 @@ class Spent(NamedTuple):
     tracker_cpu_s: float
     connections: float
     sent_bytes: float
-
-
-def _cpu_s(process: subprocess.Popen[bytes]) -> float:
-    """Read the CPU clock of a process, whose id Linux derives from the process id. The times in
-    ``/proc`` count in steps of 10 ms, which is too coarse."""
-    return time.clock_gettime(~process.pid << 3 | 2)
 
 
 class RunningFleet:
@@ -87,8 +82,8 @@ class RunningFleet:
         count = len(self._agents)
         return Spent(
             time.perf_counter(),
-            sum(map(_cpu_s, self._agents)) / count,
-            _cpu_s(self._operator.started[-1]) / count,
+            sum(own_cpu_s(agent.pid) for agent in self._agents) / count,
+            own_cpu_s(self._operator.started[-1].pid) / count,
             sum(host.connections_opened() for host in self._receivers) / count,
             sum(host.sent_bytes() for host in self.every) / count,
         )

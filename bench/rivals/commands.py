@@ -45,11 +45,12 @@ def _nginx(folder: Path, root: Path, port: int) -> list[str]:
     return ["nginx", "-e", f"{folder}/err", "-c", str(config)]
 
 
-def _rsyncd(folder: Path, root: Path, port: int) -> list[str]:
+def rsyncd(folder: Path, root: Path, port: int, host: str = HOST) -> list[str]:
+    """Return the command of a daemon that serves ``root`` as the module ``d``."""
     user = "uid = root\ngid = root" if os.geteuid() == 0 else ""
     config = folder / "rsyncd.conf"
     config.write_text(RSYNCD.format(user=user, root=root))
-    place = [f"--address={HOST}", f"--port={port}", f"--config={config}"]
+    place = [f"--address={host}", f"--port={port}", f"--config={config}"]
     return ["rsync", "--daemon", "--no-detach", *place]
 
 
@@ -84,10 +85,11 @@ class Rival:
         return f"{', '.join(missing)} not found (Debian: {self.package})" if missing else None
 
 
+RSYNC = Rival("rsync", ("rsync",), "rsync", rsyncd, _rsync)
 RIVALS = (
     Rival("curl", ("nginx", "curl"), "nginx-light, curl", _nginx, _curl),
     Rival("aria2", ("nginx", "aria2c"), "nginx-light, aria2", _nginx, _aria2),
-    Rival("rsync", ("rsync",), "rsync", _rsyncd, _rsync),
+    RSYNC,
 )
 
 

@@ -26,6 +26,8 @@ ROOT = Path(__file__).resolve().parent.parent.parent
 LIMIT_S = 280
 
 needs_nginx = pytest.mark.skipif(not shutil.which("nginx"), reason="nginx is not installed")
+needs_rsync = pytest.mark.skipif(not shutil.which("rsync"), reason="rsync is not installed")
+needs_syncthing = pytest.mark.skipif(not shutil.which("syncthing"), reason="Syncthing is missing")
 needs_containerd = pytest.mark.skipif(bool(containers.missing()), reason="containerd is missing")
 needs_faketime = pytest.mark.skipif(
     not library() or os.geteuid() > 0, reason="needs libfaketime and root"
@@ -139,6 +141,14 @@ RUNS = [
             ("hosts-200", "8 MB from `push` until 25 hosts have switched"),
             ("first-push", "sent by a first push of 50 MB to 3 agents, uplinks of 400 Mbit/s"),
             ("step", "that update of 128 MiB, beside the least work that it needs"),
+        )
+    ),
+    *(
+        slow(f"report --case {case} --runs 1 --scale 0.005", figure, needs_namespaces, rival)
+        for case, figure, rival in (
+            ("edit", "`follow`, an edit of 1 of 50 files: on the wire", needs_syncthing),
+            ("edit-large", "`follow`, an edit of 4 KiB in 1 MB: on the wire", needs_syncthing),
+            ("edit-update", "`get --update`, an edit of 1 of 50 files: on the wire", needs_rsync),
         )
     ),
     slow("report --case played-3000 --scale 0.002", "kept open by each of 6 played hosts"),

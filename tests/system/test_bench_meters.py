@@ -1,0 +1,27 @@
+"""The benchmarks' meter counts the work of its own hosts, also that of ended processes."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+from needs import needs_namespaces
+
+from bench.harness.hosts import bare_hosts
+from bench.harness.meters import Meter
+
+pytestmark = [pytest.mark.full, needs_namespaces]
+READ = "head -c 5000000 /dev/zero >/dev/null"
+
+
+def test_it_counts_commands_and_children_once_and_no_other_host(tmp_path: Path) -> None:
+    with bare_hosts(2, tmp_path) as (own, other):
+        meter = Meter([own])
+        before = meter.so_far()
+        meter.run(own, "sh", "-c", f"{READ}; true")
+        for host in own, other:
+            host.start("sh", "-c", f"{READ}; echo done; exec sleep 1000", ready="done")
+        usage = meter.so_far().since(before)
+        assert 10e6 < usage.read < 11e6 and usage.cpu_s > 0
+        with pytest.raises(RuntimeError, match="its words"):
+            meter.run(own, "sh", "-c", "echo its 'words'; exit 1")
