@@ -97,6 +97,7 @@ class Parts:
             self._close_trackers()
             raise
         self.host = Host(settings.agent, trackers, usual_agent)
+        service.other_manifests = self.host.encoded_manifest
         self.local = AgentAndStore(self.host, settings.agent, trackers, is_limited(limits))
         self.origins = OriginSource(trackers, settings.origins, service, self.local, scope)
         sources = Sources(

@@ -18,4 +18,6 @@ Modules, in reading order
 4. :mod:`.tree` shows the paths of a manifest as directories and links.
 5. :mod:`.file_filter` selects the files of a tree that ``--include`` names.
 6. :mod:`.editing` makes a manifest from an older one and a few changes.
+7. :mod:`.difference` reads and applies the form in which such changes travel, and
+   :mod:`.comparing` writes it.
 """

@@ -349,7 +349,9 @@ def _refuse_extension(code: int, data: bytes) -> NoReturn:
     raise ValueError(f"extension type {code}")
 
 
-def _read(data: bytes | bytearray) -> Manifest:
+def scalar_unpacker(data: bytes | bytearray) -> msgpack.Unpacker:
+    """Return an unpacker of ``data`` that builds no container, so the caller reads their
+    headers."""
     unpacker = msgpack.Unpacker(
         raw=False,
         max_buffer_size=len(data) or 1,
@@ -359,6 +361,11 @@ def _read(data: bytes | bytearray) -> Manifest:
         ext_hook=_refuse_extension,
     )
     unpacker.feed(data)
+    return unpacker
+
+
+def _read(data: bytes | bytearray) -> Manifest:
+    unpacker = scalar_unpacker(data)
     scalar: Callable[[], Any] = unpacker.unpack
     header: Callable[[], int] = unpacker.read_array_header
 

@@ -85,7 +85,7 @@ class Sources:
 
     def manifest(self, request: ResolvedRequest) -> Manifest:
         """Do what :meth:`list_files` does, without the request's callbacks and side effects."""
-        options = DownloadOptions(until_s=request.options.until_s)
+        options = DownloadOptions(until_s=request.options.until_s, earlier=request.options.earlier)
         return self.list_files(replace(request, options=options, seed=False, on_start=None))
 
     @property

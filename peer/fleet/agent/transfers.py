@@ -57,9 +57,11 @@ class PeerTransfers:
             self._unfinished.pass_on(name, manifest, fetch.content, into)
             return needs_pieces(manifest)
 
+        previous = previous_version(self._store, fetch.name)
         options = DownloadOptions(
             local=self._store.pieces,
-            previous=previous_version(self._store, fetch.name),
+            previous=previous,
+            earlier=() if previous is None else (previous.manifest,),
             needs_pieces=prepare,
         )
         request = FetchRequest(

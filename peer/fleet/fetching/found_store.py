@@ -6,6 +6,7 @@ import math
 from contextlib import suppress
 from pathlib import Path
 
+from peer.content.manifest import content_id
 from peer.fleet.agent_socket.health import Sickness, sickness_of
 from peer.fleet.agent_socket.location import sockets_of
 from peer.fleet.store import ContentStore
@@ -58,6 +59,12 @@ class FoundStore:
         if store is None:
             return False
         return self._layout.stored(content).is_trusted() or store.find(content) is not None
+
+    def encoded_manifest(self, content: bytes) -> bytes | None:
+        for entry in self._layout.stored(content), self._layout.incoming(content):
+            if (encoded := self._disk.read(entry.manifest)) and content_id(encoded) == content:
+                return encoded
+        return None
 
     def starting_with(self, digits: str) -> set[bytes]:
         stored = self._layout.all_stored()

@@ -102,6 +102,13 @@ class Host:
                 return store.with_content(content)
         return None
 
+    def encoded_manifest(self, content: bytes) -> bytes | None:
+        """Return the manifest of a content that the store has, also in part or as a base."""
+        with suppress(OSError, LocalError):
+            if (store := self._store_of(self._agent)) is not None:
+                return store.encoded_manifest(content)
+        return None
+
     def starting_with(self, digits: str) -> set[bytes]:
         """Return the stored contents whose hexadecimal id begins with ``digits``."""
         with suppress(OSError, LocalError):

@@ -187,7 +187,8 @@ class Shelf:
         seen: list[Manifest] = []
         base = None if self._loaded is None else self._held[self._loaded].files
         options = replace(request.options, update=True, durable=True, previous=base)
-        options = replace(options, on_manifest=seen.append)
+        earlier = () if base is None else (base.manifest,)
+        options = replace(options, on_manifest=seen.append, earlier=earlier)
         fetched = self._fetcher.fetch(replace(request, options=options, dest=path, link=False))
         if seen and content_id(seen[-1].encode()) == fetched.content:
             return fetched, files_at(seen[-1], path)

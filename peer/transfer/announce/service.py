@@ -117,6 +117,9 @@ class SharingService:
         self._peer = peer
         self._zone = settings.zone
         self._other_bases = other_bases(self._scope)
+        self.other_manifests: Callable[[bytes], bytes | None] = lambda content: None
+        """A function that finds the encoded manifest of a content that is not served. Set it before
+        :meth:`start`."""
         self._tls = tls
         self._limits = limits
         self._lease_s = lease_s
@@ -247,6 +250,7 @@ class SharingService:
                     tls=self._tls,
                     zone=self._zone,
                     other_bases=self._other_bases,
+                    other_manifests=self.other_manifests,
                     scope=self._scope,
                 )
             except LocalError as error:
@@ -343,6 +347,7 @@ class SharingService:
             holds[holder] = _Hold(content, on_withdrawn)
             self._serve_held(content.id)
         running.seeder.announcements.drop_finished()
+        running.seeder.remember(content, holder)
         if running.lease is None or isinstance(content, MovingFiles):
             return
         try:

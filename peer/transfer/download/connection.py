@@ -13,9 +13,11 @@ from __future__ import annotations
 
 import math
 import select
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
+from typing import NamedTuple
 
+from peer.content.manifest import Manifest
 from peer.content.ranges import Ranges
 from peer.files.store import PieceFiles
 from peer.tasks import Cancel as CancelToken
@@ -30,6 +32,7 @@ from tracker_raft.errors import BadRequest, NotFound
 from tracker_raft.protocol.commands import Operation, PeerRecord
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system import syscalls
+from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 EARLY_BITMAP_BYTES = 4096
 """The largest piece bitmap that is parsed before the manifest has arrived. It holds at most some
@@ -44,6 +47,13 @@ OLD_NEWS_MAX = 4096
 MANIFEST_STEP_BYTES = 1024 * 1024
 """The step by which a manifest's buffer grows. Memory is allocated as the bytes arrive, not by the
 announced size."""
+
+
+class _Received(NamedTuple):
+    """An encoded manifest, or its difference from ``base``."""
+
+    data: bytearray
+    base: Manifest | None
 
 
 class BorrowedConnection:
@@ -79,7 +89,9 @@ class BorrowedConnection:
         self._announced_pieces = 0
         self._announced_runs = 0
         self._early_bitmap = b""
-        self._early_manifest: bytearray | None = None
+        self._early_manifest: _Received | None = None
+        self._bases: Sequence[Manifest] = ()
+        """The manifests that the last request for the manifest has named."""
         self._asks_manifest = False
         """Whether a request for the manifest precedes the one for the peer's pieces."""
         self._early_greeting: Greeting | None = None
@@ -178,7 +190,7 @@ class BorrowedConnection:
             and task.pieces_max <= EARLY_MANIFEST_PIECES
             and self._is_far(link)
         )
-        manifest = self._encode(GetManifest(task.content)) if self._asks_manifest else b""
+        manifest = self._manifest_request(link, task.earlier) if self._asks_manifest else b""
         zone = own.zone if own.address else ""
         have = Have(task.content, follow=True, address=own.address, zone=zone)
         return manifest + self._encode(have)
@@ -246,18 +258,55 @@ class BorrowedConnection:
     def _fetch_manifest(self) -> None:
         self.asked = True
         try:
-            encoded, self._early_manifest = self._early_manifest, None
-            if encoded is None:
-                self._send(self._encode(GetManifest(self._task.content)))
-                encoded = self._receive_manifest(self._number, self._frame())
-            self._task.describe(encoded)
+            received, self._early_manifest = self._early_manifest, None
+            data, base = received or self._request_manifest(self._task.earlier)
+            if base is None:
+                self._task.describe(data)
+            elif (manifest := self._rebuilt(base, data)) is not None:
+                self._task.describe(manifest, base)
+            else:  # the whole manifest shows whether the peer is at fault
+                self._task.describe(self._request_manifest(()).data)
         finally:
             with self._task.changed:
                 self._task.swarm.manifest_ended(self.peer)
                 self._task.wake()
 
-    def _receive_manifest(self, number: int, reply: messages.Result) -> bytearray:
-        size = self._task.manifest_size(messages.parse_reply(number, reply).get("bytes"))
+    def _request_manifest(self, bases: Sequence[Manifest]) -> _Received:
+        self._send(self._manifest_request(self._connected(), bases))
+        return self._receive_manifest(self._number, self._frame())
+
+    def _manifest_request(self, link: PeerConnection, bases: Sequence[Manifest]) -> bytes:
+        """Encode a request for the manifest. One that goes with the hello names its ``bases``
+        before the peer's features are known, because an older peer ignores them."""
+        content, tls = self._task.content, self._task.tls
+        self._bases = bases if "difference" in link.features or not link.features else ()
+        key = "" if tls is None else tls.tickets.holder.key
+        named = tuple(
+            (one.id, messages.proof(messages.secret_of(one.encode()), content, key))
+            for one in self._bases
+        )
+        return self._encode(GetManifest(content, named))
+
+    def _rebuilt(self, base: Manifest, difference: bytearray) -> Manifest | None:
+        """Return the manifest of the content, or None if ``difference`` does not lead to it."""
+        with LATE_IMPORT:
+            from peer.content.difference import applied
+        with suppress(BadRequest):
+            manifest = applied(base, bytes(difference), self._task.manifest_bytes_max)
+            if manifest.id == self._task.content:
+                return manifest
+        return None
+
+    def _receive_manifest(self, number: int, reply: messages.Result) -> _Received:
+        result, bases = messages.parse_reply(number, reply), self._bases
+        if bases and "base" in result:
+            base, size = messages.parse_difference(
+                result, len(bases), self._task.manifest_bytes_max
+            )
+            return _Received(self._receive_growing(size), bases[base])
+        return _Received(self._receive_growing(self._task.manifest_size(result.get("bytes"))), None)
+
+    def _receive_growing(self, size: int) -> bytearray:
         encoded = bytearray()
         while len(encoded) < size:
             step = bytearray(min(size - len(encoded), MANIFEST_STEP_BYTES))

@@ -173,7 +173,8 @@ class DownloadOptions:
     """What an error says about the result of a download whose destination is only temporary."""
     earlier: Sequence[Manifest] = ()
     """The manifests of versions that this one may resemble, the likeliest first. A peer that has
-    one of them sends only the difference from it."""
+    one of them sends only the difference from it. Peers see their ids, so give only published
+    ones."""
 
 
 DEFAULTS = DownloadOptions()
@@ -491,8 +492,19 @@ class Download:
     def manifest_size(self, announced: object) -> int:
         return messages.manifest_bytes(announced, self._manifest_bytes)
 
-    def describe(self, encoded: bytearray) -> None:
-        if content_id(encoded) != self.content:
+    @property
+    def manifest_bytes_max(self) -> int:
+        return min(self._manifest_bytes or messages.MANIFEST_BYTES_MAX, messages.MANIFEST_BYTES_MAX)
+
+    @property
+    def earlier(self) -> Sequence[Manifest]:
+        if self.manifest_bytes_max < messages.BASE_BYTES_MIN:
+            return ()
+        likeliest = self._options.earlier[: messages.BASES_MAX]
+        return [*{one.id: one for one in likeliest}.values()]
+
+    def describe(self, encoded: bytearray | Manifest, base: Manifest | None = None) -> None:
+        if (encoded.id if isinstance(encoded, Manifest) else content_id(encoded)) != self.content:
             raise BadRequest("sent a manifest that is not that of the content")
         with self.changed:
             if self._checking or self.store is not None or self._manifest_alone is not None:
@@ -501,7 +513,7 @@ class Download:
         store = None
         try:
             # The hash is right, so every peer would send the same: errors from here on are final.
-            manifest = decode(encoded)
+            manifest = published = encoded if isinstance(encoded, Manifest) else decode(encoded)
             if self._options.only_manifest:
                 self._end_with(manifest)
                 return
@@ -516,7 +528,7 @@ class Download:
                 manifest,
                 self.content,
                 self._destination,
-                encoded=bytes(encoded),
+                encoded=published.encode(),
                 include=self._options.include,
                 update=self._options.update,
                 durable=self._options.durable,
@@ -536,6 +548,8 @@ class Download:
                 self._checking = False
         here, deltas = store.verified, self._deltas_for(store)
         copies = Copies(self, store, self._scope) if self._source is None else None
+        if (base := base or next(iter(self.earlier), None)) is not None:
+            self._service.succeeds(store, base)
         # Before any connection gains a piece, which this call would forget.
         self._service.add(store, store.served, self._knows)
         with self.changed:  # update store and swarm together: a second manifest may be arriving

@@ -8,6 +8,7 @@ import threading
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING
 
+from peer.content.manifest import Manifest
 from peer.content.ranges import Ranges
 from peer.files.store import PieceFiles
 from peer.tasks import Cancel, Scope, interrupted_by
@@ -110,6 +111,11 @@ class PartialService:
         self._store = store
         if self._seeder is not None:
             self._seeder.add(store, here, knows)
+
+    def succeeds(self, store: PieceFiles, base: Manifest) -> None:
+        """Let peers that have ``base`` get the manifest of ``store`` as a difference."""
+        if self._seeder is not None:
+            self._seeder.remember(store, after=base)
 
     def gained(self, first: int, count: int, is_import: bool = False) -> None:
         """Serve these pieces as well. ``is_import`` says that they are new in this peer's zone."""

@@ -4,8 +4,10 @@
 from __future__ import annotations
 
 import threading
+from collections.abc import Sequence
 from typing import TYPE_CHECKING, Protocol
 
+from peer.content.manifest import Manifest
 from peer.content.pieces import Run
 from peer.files.store import PieceFiles
 from peer.support.throttle import Throttle
@@ -97,9 +99,17 @@ class Task(Protocol):
     def manifest_size(self, announced: object) -> int:
         """Check the size that a peer announces for the manifest. Raises :class:`BadRequest`."""
 
+    @property
+    def manifest_bytes_max(self) -> int:
+        """The size of the manifest, or an upper bound if the trackers know none."""
+
+    @property
+    def earlier(self) -> Sequence[Manifest]:
+        """The manifests from which a peer may send a difference."""
+
     def fail(self, error: P2PError) -> None:
         """End the download with this error."""
 
-    def describe(self, encoded: bytearray) -> None:
-        """Give the download its manifest. Raises :class:`BadRequest` if that does not match the
-        content id."""
+    def describe(self, encoded: bytearray | Manifest, base: Manifest | None = None) -> None:
+        """Give the download its manifest, and the ``base`` of its difference if it came as one.
+        Raises :class:`BadRequest` if it does not match the content id."""

@@ -18,6 +18,7 @@ refused.
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import Mapping, Sequence
 from dataclasses import field
 from typing import Any, ClassVar, NamedTuple
@@ -62,6 +63,11 @@ ERROR_CHARS_MAX = 300
 MANIFEST_BYTES_MAX = ManifestLimits().manifest_bytes_max
 PIECES_MAX = MANIFEST_BYTES_MAX // HASH_BYTES
 """A content has no more pieces than a manifest has room for hashes."""
+BASES_MAX = 4
+"""The most older manifests that one request names."""
+BASE_BYTES_MIN = 1024
+"""A smaller manifest is neither named as a base nor remembered as one. It fits one packet."""
+PROOF_BYTES = 16
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,13 +96,42 @@ class Hello(Operation):
 @dataclass(frozen=True, slots=True)
 class GetManifest(Operation):
     """Requests the manifest of a content. The reply is ``{"bytes": n}`` and then the encoded
-    manifest, or ``not_found`` if the peer does not have it."""
+    manifest, or ``not_found`` if the peer does not have it.
+
+    ``bases`` has the content id and the :func:`proof` of older manifests that the requesting side
+    has. If the reply has ``base``, an index into them, the bytes are the difference from that one
+    (:mod:`peer.content.difference`).
+    """
 
     op: ClassVar[str] = "manifest"
     content: bytes
+    bases: tuple[tuple[bytes, bytes], ...] = ()
 
     def __post_init__(self) -> None:
         check_content("content", self.content)
+        if not isinstance(self.bases, list | tuple) or len(self.bases) > BASES_MAX:
+            raise BadRequest(f"bases is {self.bases!a:.40}, expected up to {BASES_MAX} pairs")
+        for base in self.bases:
+            if not isinstance(base, list | tuple) or len(base) != 2 or type(base[1]) is not bytes:
+                raise BadRequest(f"a base is {base!a:.40}, expected a content id and a proof")
+            check_content("base", base[0])
+
+
+def secret_of(encoded: bytes) -> bytes:
+    """Return a hash that only somebody with the encoded manifest knows, unlike its id."""
+    hashed = hashlib.sha256(b"p2p-cluster base 1\0")
+    hashed.update(encoded)
+    return hashed.digest()
+
+
+def proof(secret: bytes, content: bytes, key: str) -> bytes:
+    """Return what shows that the holder of ``key`` has the manifest with this ``secret``, in a
+    request for ``content``. ``key`` is empty for a peer without identity.
+
+    A difference tells what its base has in common with the content. A ticket for the base cannot
+    guard that, because the trackers may have dropped its version long ago.
+    """
+    return hashlib.sha256(secret + content + key.encode()).digest()[:PROOF_BYTES]
 
 
 @dataclass(frozen=True, slots=True)
@@ -440,6 +475,14 @@ def manifest_bytes(announced: object, known: int | None) -> int:
     if size > MANIFEST_BYTES_MAX:
         raise TooLarge(f"manifest of {size} bytes, limit {MANIFEST_BYTES_MAX}")
     return size
+
+
+def parse_difference(result: Result, bases: int, bytes_max: int) -> tuple[int, int]:
+    """Return the index of the base and the size of the difference that a reply announces. The
+    request named ``bases``, and the manifest has at most ``bytes_max`` bytes. Raises
+    :class:`BadRequest`."""
+    base = check_int("base", result.get("base"), 0, bases - 1)
+    return base, check_int("bytes", result.get("bytes"), 1, bytes_max)
 
 
 def pieces_within(manifest_bytes: int | None) -> int:

@@ -14,6 +14,7 @@ connections give an owner no larger share.
   :mod:`.own_zone` lets the seeder's own zone go first.
 * :mod:`.first_copies` proposes pieces that no peer has received yet.
 * :mod:`.announcements` announces new pieces, and introduces peers to each other.
+* :mod:`.history` remembers older manifests, to send a new one as a difference.
 * :mod:`.borrowers` remembers which contents peers are downloading.
 * :mod:`.bans` bans addresses that broke the protocol.
 """

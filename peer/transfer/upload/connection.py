@@ -83,7 +83,7 @@ CLEAR_REFUSAL = "this peer serves only peers with a certificate of its cluster"
 SENT_LAST = 8
 """The number of sent runs that a connection remembers for the file monitor. A peer sends no more
 requests ahead, so a run that it refused is among them."""
-FEATURES = ("news", "cancel", "turns", "delta", "xor", "release")
+FEATURES = ("news", "cancel", "turns", "delta", "xor", "release", "difference")
 """The optional protocol features that this version offers in its hello."""
 
 _log = logging.getLogger(__name__)
@@ -408,8 +408,7 @@ class UploadConnection:
             hello = {"protocol": PEER_PROTOCOL_VERSION, "peer": self._host.peer}
             self._reply(number, {**hello, "features": self._features()})
         elif isinstance(operation, GetManifest):
-            encoded = self._borrowed(operation.content).encoded
-            self._reply(number, {"bytes": len(encoded)}, encoded)
+            self._answer_manifest(number, operation)
         elif isinstance(operation, Have):
             self._answer_have(number, operation)
         elif isinstance(operation, GetOutline):
@@ -424,6 +423,14 @@ class UploadConnection:
         has lowered the limit for runs."""
         serves_long_runs = self._tuning.run_bytes_max >= RUN_BYTES_MAX
         return [*FEATURES, "long"] if serves_long_runs else list(FEATURES)
+
+    def _answer_manifest(self, number: int, request: GetManifest) -> None:
+        content = self._borrowed(request.content)
+        key = "" if self.principal is None else self.principal.key
+        if request.bases and (found := self._host.history.answer(content, request.bases, key)):
+            self._reply(number, {"bytes": len(found[1]), "base": found[0]}, found[1])
+        else:
+            self._reply(number, {"bytes": len(content.encoded)}, content.encoded)
 
     def _answer_have(self, number: int, have: Have) -> None:
         announcements, content = self._host.announcements, have.content

@@ -15,6 +15,7 @@ from peer.transfer.upload.borrowers import Borrowers
 
 if TYPE_CHECKING:
     from peer.transfer.delta.sending import DeltaSender
+    from peer.transfer.upload.history import ManifestHistory
 
 Connection = TypeVar("Connection", contravariant=True)
 """The type of the connections that an :class:`UploadHost` serves."""
@@ -40,6 +41,8 @@ class UploadHost(Protocol[Connection]):
     def borrowers(self) -> Borrowers: ...
     @property
     def deltas(self) -> DeltaSender: ...
+    @property
+    def history(self) -> ManifestHistory: ...
     @property
     def up(self) -> Throttle: ...
     def is_far(self, upload: Connection) -> bool:

@@ -32,11 +32,12 @@ import math
 import secrets
 import socket
 import threading
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from functools import partial
 from typing import TYPE_CHECKING, cast
 
+from peer.content.manifest import Manifest
 from peer.content.pieces import Run
 from peer.content.ranges import Ranges
 from peer.files.shared_files import Content
@@ -47,6 +48,7 @@ from peer.tasks import Scope
 from peer.transfer.delta.base import Base, FindBase
 from peer.transfer.protocol.channel import Channel, close, in_the_clear, shut
 from peer.transfer.protocol.connection import tune
+from peer.transfer.protocol.messages import BASE_BYTES_MIN
 from peer.transfer.protocol.tls import PeerTls
 from peer.transfer.upload.announcements import Announcements, Knows, OnPeer
 from peer.transfer.upload.bans import BAN_S, Bans
@@ -74,6 +76,7 @@ from tracker_raft.support.system.syscalls import Waker
 
 if TYPE_CHECKING:
     from peer.transfer.delta.sending import DeltaSender
+    from peer.transfer.upload.history import FindManifest, ManifestHistory
 
 ACCEPT_PAUSE_MIN_S, ACCEPT_PAUSE_MAX_S = 0.05, 1.0
 """The first and the longest pause after ``accept`` failed for lack of descriptors or memory. The
@@ -102,7 +105,8 @@ class Seeder:
     ``contents`` has the complete contents. Many threads read it on every request, and it may change
     meanwhile. :meth:`add` and :meth:`remove` are for contents that are being fetched. With ``tls``
     the seeder serves only peers with a certificate of its cluster. ``other_bases`` finds old
-    versions that it does not serve (:mod:`peer.transfer.delta`). Its loops belong to ``scope``.
+    versions that it does not serve (:mod:`peer.transfer.delta`), and ``other_manifests`` their
+    manifests. Its loops belong to ``scope``.
 
     Raises :class:`BadRequest` for a non-loopback address without ``insecure`` or ``tls``, and
     :class:`LocalError` if it cannot listen there.
@@ -119,6 +123,7 @@ class Seeder:
         tls: PeerTls | None = None,
         zone: str = "",
         other_bases: FindBase = lambda content: None,
+        other_manifests: FindManifest = lambda content: None,
         scope: Scope | None = None,
     ) -> None:
         self._serves_others = insecure or tls is not None
@@ -165,6 +170,8 @@ class Seeder:
         self._waker: Waker | None = None
         self._other_bases = other_bases
         self._deltas: DeltaSender | None = None
+        self._other_manifests = other_manifests
+        self._history: ManifestHistory | None = None
         try:
             self._waker = Waker()
             self._announcer = self._scope.every("seeder-announce", self._announce, first_s=None)
@@ -223,11 +230,35 @@ class Seeder:
             return self._deltas
 
     def _served_base(self, content: bytes) -> Base | None:
+        found = self._served(content)
+        return Base.served(found) if found is not None and found.complete else None
+
+    # -- older manifests --------------------------------------------------------------------------
+
+    def remember(
+        self, content: Content, holder: Hashable = None, after: Manifest | None = None
+    ) -> None:
+        """Keep the manifest of ``content`` as a base for later ones, also once it is not served
+        (:meth:`ManifestHistory.add`)."""
+        if len(content.encoded) >= BASE_BYTES_MIN:
+            self.history.add(content, holder, after)
+
+    @property
+    def history(self) -> ManifestHistory:
+        """The older manifests that this seeder knows. Its first use builds it."""
+        if self._history is not None:
+            return self._history
+        with LATE_IMPORT:
+            from peer.transfer.upload.history import ManifestHistory
+        with self._lock:
+            self._history = self._history or ManifestHistory(self._served, self._other_manifests)
+            return self._history
+
+    def _served(self, content: bytes) -> Content | None:
         try:
-            found = self.announcements.find(content)
+            return self.announcements.find(content)
         except NotFound:
             return None
-        return Base.served(found) if found.complete else None
 
     # -- invited connections --------------------------------------------------------------------
 

@@ -1,0 +1,153 @@
+"""A manifest travels as its difference from an older one, between peers with certificates."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from certified_client import CertifiedPeers
+from peer_world import small_pieces
+
+from peer import Peer
+from peer.content.manifest import Manifest
+from peer.transfer.download import connection
+from peer.transfer.download.downloader import DownloadOptions
+from peer.transfer.download.request import FetchRequest
+from peer.transfer.protocol.channel import Channel
+from peer.transfer.protocol.messages import GetManifest
+from peer.transfer.upload import connection as upload
+from peer.transfer.upload.history import ManifestHistory
+
+FILES = 40
+WHOLE_BYTES = 40 * FILES
+Answers = list[tuple[int, int]]
+
+
+class Lab:
+    """Ann shares a folder, and each version is served only until the next one."""
+
+    def __init__(self, top: Path, cluster: CertifiedPeers, ann: Peer) -> None:
+        self.top, self.cluster, self.ann = top, cluster, ann
+        self._shared, self._copies = None, 0
+        (top / "folder").mkdir()
+        for number in range(FILES):
+            (top / "folder" / f"file{number}").write_text(str(number))
+
+    def publish(self, text: str) -> None:
+        self.leave()
+        (self.top / "folder" / "notes").write_text(text)
+        self._shared = self.ann.share(self.top / "folder", "folder", replace=True)
+
+    def leave(self) -> None:
+        if self._shared is not None:
+            self._shared.close()
+
+    def fetch(self, node: Peer, *earlier: Manifest, seed: bool = False) -> Manifest:
+        seen: list[Manifest] = []
+        self._copies += 1
+        place = self.top / f"copy{self._copies}"
+        options = DownloadOptions(on_manifest=seen.append, earlier=earlier)
+        assert not node._fetcher.fetch(FetchRequest("folder", options, place, seed=seed)).banned
+        assert (place / "notes").read_text() == (self.top / "folder" / "notes").read_text()
+        return seen[0]
+
+
+@pytest.fixture
+def lab(tmp_path: Path) -> Iterator[Lab]:
+    cluster = CertifiedPeers(tmp_path / "cluster")
+    with small_pieces(), cluster.peer(cluster.user("ann")) as ann:
+        yield Lab(tmp_path, cluster, ann)
+
+
+@pytest.fixture
+def bob(lab: Lab) -> Iterator[Peer]:
+    with lab.cluster.peer(lab.cluster.user("bob")) as node:
+        yield node
+
+
+@pytest.fixture
+def answers(monkeypatch: pytest.MonkeyPatch) -> Answers:
+    """The number of bases in each request for a manifest, and the bytes of its answer."""
+    seen: Answers = []
+    receive = connection.BorrowedConnection._receive_manifest
+
+    def counted(self, number, reply):
+        received = receive(self, number, reply)
+        seen.append((len(self._bases), len(received.data)))
+        return received
+
+    monkeypatch.setattr(connection.BorrowedConnection, "_receive_manifest", counted)
+    return seen
+
+
+@pytest.mark.parametrize("is_far", [False, True])
+def test_one_request_brings_the_difference_from_a_version_that_nobody_serves(
+    lab: Lab, bob: Peer, answers: Answers, is_far: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    if is_far:  # the request goes with the hello
+        monkeypatch.setattr(Channel, "stays_here", False)
+        monkeypatch.setattr(connection, "distance", lambda *_: 4)
+    lab.publish("first")
+    first = lab.fetch(bob)
+    for text in "second", "third":
+        lab.publish(text)
+    with lab.cluster.peer(lab.cluster.user("carol")) as carol:
+        lab.fetch(carol, first, first)
+    assert answers[0] == (0, len(first.encode()))
+    assert [(bases, size < 70) for bases, size in answers[1:]] == [(1, True)]
+
+
+def test_a_receiver_passes_a_difference_on(lab: Lab, bob: Peer, answers: Answers) -> None:
+    lab.publish("first")
+    with lab.cluster.peer(lab.cluster.user("carol")) as carol:
+        first = lab.fetch(carol)
+        lab.publish("second")
+        lab.fetch(bob, first, seed=True)
+        lab.leave()
+        lab.fetch(carol, first)
+    assert [size < 70 for _, size in answers] == [False, True, True]
+
+
+def test_a_sender_without_the_base_sends_the_whole(lab: Lab, bob: Peer, answers: Answers) -> None:
+    lab.publish("first")
+    first = lab.fetch(bob)
+    lab.leave()
+    with lab.cluster.peer(lab.cluster.user("ann")) as lab.ann:
+        lab.publish("other")
+        lab.fetch(bob, first)
+    assert answers == [(0, len(first.encode())), (1, len(first.encode()))]
+
+
+def test_no_base_is_named_to_a_peer_without_the_feature(
+    lab: Lab, bob: Peer, answers: Answers, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(upload, "FEATURES", [*{*upload.FEATURES} - {"difference"}])
+    lab.publish("first")
+    first = lab.fetch(bob)
+    lab.publish("other")
+    lab.fetch(bob, first)
+    assert answers == [(0, len(first.encode()))] * 2
+
+
+@pytest.mark.parametrize("fault", ["another hash", "cut off", "garbage"])
+def test_after_a_wrong_difference_the_whole_comes(
+    lab: Lab, bob: Peer, answers: Answers, fault: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    answer = ManifestHistory.answer
+
+    def wrong(*arguments):
+        base, right = answer(*arguments)
+        other_hash = right[:-9] + bytes([right[-9] ^ 1]) + right[-8:]
+        return base, {"another hash": other_hash, "cut off": right[:-1]}.get(fault, b"\xc1")
+
+    monkeypatch.setattr(ManifestHistory, "answer", wrong)
+    lab.publish("first")
+    first = lab.fetch(bob)
+    lab.publish("other")
+    lab.fetch(bob, first)
+    assert [(bases, size > WHOLE_BYTES) for bases, size in answers[1:]] == [(1, False), (0, True)]
+
+
+def test_a_request_without_bases_is_that_of_earlier_releases() -> None:
+    assert GetManifest(bytes(32)).to_wire() == {"op": "manifest", "content": bytes(32)}
