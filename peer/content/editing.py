@@ -81,15 +81,15 @@ def _checked(old: Manifest, path: str) -> str:
 def _check_new_paths(manifest: Manifest, paths: Sequence[str]) -> None:
     """Check that none of ``paths`` is listed twice, or lies above or below a listed path."""
 
-    def listed(first: str, end: str) -> int:
-        return sum(
-            bisect_left(entries, end, key=key) - bisect_left(entries, first, key=key)  # type: ignore[arg-type]
-            for entries, key in (
-                (manifest.files, _path_of),
-                (manifest.directories, None),
-                (manifest.links, _path_of),
-            )
+    def before(path: str) -> int:
+        return (
+            bisect_left(manifest.files, path, key=_path_of)
+            + bisect_left(manifest.directories, path)
+            + bisect_left(manifest.links, path, key=_path_of)
         )
+
+    def listed(first: str, end: str) -> int:
+        return before(end) - before(first)
 
     # No path has a NUL, and "0" is the character after "/".
     for path in paths:
