@@ -42,6 +42,9 @@ class Progress:
     yet, or that the time is unknown."""
     reads_origin: bool = False
     """Whether this machine is reading from the name's origin URL."""
+    lacking: str = ""
+    """What the fetch waits for because none of its peers has it, in words, such as the paths of
+    files that their sharer has edited. It is empty while a peer may send something."""
 
 
 @dataclass(frozen=True)

@@ -18,7 +18,7 @@ from peer.origins.cli import bound_names, origin_json, origin_row, unbound
 from tracker_raft.cli.common import check_no_path, emit_json, json_option, prefix_argument
 from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.client import Placement, Rollout, TrackerClient
-from tracker_raft.client.unserved import CONTENTS_MAX, unserved
+from tracker_raft.client.unserved import CONTENTS_MAX, without_seeder
 from tracker_raft.errors import BadRequest, LocalError, NotFound
 from tracker_raft.fleet.client.shortfalls import Shortfall, shortfalls
 from tracker_raft.protocol.commands import (
@@ -166,7 +166,7 @@ class _Copies:
         self._each_version = each_version
         is_local = level is Level.LOCAL  # it must work without a majority, which counts need
         contents = (one.content for one in records[:CONTENTS_MAX])
-        self._unserved = unserved(client, contents, level=level)
+        self._unserved = without_seeder(client, contents, level=level)
         self._short: dict[str, list[Shortfall]] = {}
         for one in shortfalls(client, prefix) if records and not is_local else ():
             self._short.setdefault(one.name, []).append(one)
@@ -177,7 +177,7 @@ class _Copies:
 
     def notes(self, record: FileRecord) -> Iterator[str]:
         if record.content in self._unserved and not record.unseeded_ms:
-            yield "no copy"
+            yield "no copy, only parts" if self._unserved[record.content] else "no copy"
         for one in self._of(record):
             older = "" if one.version == record.version else f"v{one.version}: "
             yield f"{older}{one.held} of {one.wanted} copies"

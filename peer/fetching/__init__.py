@@ -32,7 +32,7 @@ Modules, in reading order
 * :mod:`followed` finds out which files at the destination a follower may replace.
 * :mod:`moving_on` repeats steps 2 to 5 with a newer version, if nobody serves the first any more.
   :mod:`source_errors` says how sources other than peers fail.
-* :mod:`left_partials` clears up after the fetches of other versions.
+* :mod:`left_partials` resumes and clears up what the fetches of other versions have left.
 * :mod:`cancelling` turns the ``cancel=`` argument into the token that all steps use, and
   :mod:`work` ends the calls of a peer that closes.
 * :mod:`calls` has what all methods of a peer share: it builds their requests, and lets a close

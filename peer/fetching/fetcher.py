@@ -19,13 +19,14 @@ from typing import Final, TypeVar
 from peer.content.manifest import Manifest
 from peer.fetching.cancelling import reading_until
 from peer.fetching.destinations import Destinations, with_remedy
+from peer.fetching.left_partials import offer_left_partial
 from peer.fetching.moving_on import moving_on
 from peer.fetching.resolver import Resolved, Resolver
 from peer.fetching.seeds import Seeds
 from peer.fetching.sources import NO_LINK, Sources
 from peer.fetching.work import Work
-from peer.files.destination import Occupied, part_path
-from peer.files.leftovers import for_this_user, pass_on
+from peer.files.destination import Occupied
+from peer.files.leftovers import Relay
 from peer.files.local_copy import LocalCopy
 from peer.files.missing import NoSuchVersion
 from peer.files.partial import BeingFetched, PartialChanged
@@ -76,17 +77,28 @@ class Fetcher:
                 return fetched
             request, found = self._resolve(request)  # it may be published by now
         given_up: list[ResolvedRequest] = []
+        if request.moves_on:
+            request = replace(request, options=replace(request.options, relay=Relay()))
 
         def attempt(request: FetchRequest, found: Resolved) -> Fetched:
             wanted = self.destinations.choose(request, found)
             if wanted.options.update and not wanted.follows:
                 self.destinations.spare_folder(wanted, given_up)
-            if given_up:
-                pass_on(_partial_of(given_up.pop()), _partial_of(wanted))
-            given_up.append(wanted)
+            given_up[:] = [wanted]
             return self._fetch(wanted, found)
 
-        return moving_on(self.sources.trackers, self.resolver, request, found, attempt)
+        return self._moving_on(request, found, attempt)
+
+    def _moving_on(
+        self,
+        request: FetchRequest,
+        found: Resolved,
+        attempt: Callable[[FetchRequest, Resolved], T],
+        *,
+        reports: bool = True,
+    ) -> T:
+        fetch = self.sources.trackers, self.resolver, request, found, attempt
+        return moving_on(*fetch, timeout_s=self.sources.timeout_s(request), reports=reports)
 
     def _resolve(self, request: FetchRequest) -> tuple[FetchRequest, Resolved]:
         """Resolve the request's name, and return the updated request with the result. If the host's
@@ -140,6 +152,8 @@ class Fetcher:
             if (explained := with_remedy(error, wanted)) is error:
                 raise
             raise explained from None
+        if wanted.options.relay is not None:
+            wanted.options.relay.end()
         seeding = self.seeds.serve(files, wanted) if wanted.seed and files is not None else None
         self.sources.counters.found(already_there=fetched.already_there)
         fetched = replace(
@@ -161,7 +175,7 @@ class Fetcher:
                 raise Cancelled(f"cancelled; {path} was not created")
             if whole and (there := self._find(request, copy)) is not None:
                 return there
-            transfer = self.sources.choose(request)
+            transfer = self.sources.choose(self._resuming(request))
             try:
                 fetched = transfer.run()
             except BeingFetched:  # another fetch began a moment before
@@ -179,6 +193,18 @@ class Fetcher:
                 store = transfer.store if request.seed else None
                 # Without the files that are elsewhere on this machine, there is nothing to serve.
                 return store.scanned() if store and store.selected.whole else None, fetched
+
+    def _resuming(self, request: ResolvedRequest) -> ResolvedRequest:
+        """Return the request with what earlier versions have left for it."""
+        options = request.options
+        if (relay := options.relay) is None:
+            return request
+        if relay.part is None:
+            offer_left_partial(self.sources.trackers, request, relay)
+        if relay.manifest is None:
+            return request
+        earlier = (relay.manifest, *options.earlier)
+        return replace(request, options=replace(options, earlier=earlier))
 
     def _find(self, request: ResolvedRequest, copy: LocalCopy) -> tuple[Scanned, Fetched] | None:
         """Return the files and the result if the destination already has the content, and otherwise
@@ -207,8 +233,7 @@ class Fetcher:
             return use(request.resolved(found.content, found.record, Path()))
 
         request, found = self._resolve_any(request)
-        trackers = self.sources.trackers
-        return moving_on(trackers, self.resolver, request, found, attempt, reports=reports)
+        return self._moving_on(request, found, attempt, reports=reports)
 
     def path(self, request: FetchRequest) -> tuple[Path, Resolved]:
         try:
@@ -226,8 +251,4 @@ class Fetcher:
             wanted = request.resolved(found.content, found.record, Path())
             return self.sources.local.path(wanted, self.sources.timeout_s(request)), found
 
-        return moving_on(self.sources.trackers, self.resolver, request, found, attempt)
-
-
-def _partial_of(request: ResolvedRequest) -> Path:
-    return for_this_user(part_path(request.destination, request.content))
+        return self._moving_on(request, found, attempt)

@@ -1,6 +1,7 @@
-"""Moves a fetch on to the version that has replaced its own, if nobody serves its own any more.
+"""Moves a fetch on to the version that has replaced its own, if nobody serves the rest of its own.
 
-A person who edits shared files withdraws one version, and publishes the next a little later.
+A person who edits shared files takes them out of one version, and publishes the next a little
+later. By then they may have edited again, so that version too may be served only in part.
 
 Rules
 -----
@@ -8,16 +9,18 @@ Rules
   error names the newer version.
 * A fetch that receives data stays with its version. So does one whose successor nobody serves.
 * The successor is resolved and verified like any version, and fetched from the start of the steps.
+  It takes over the partial (:class:`peer.files.leftovers.Relay`).
+* A fetch moves on any number of times while that brings it closer to its end (:class:`Headway`).
 * A fetch that has begun to deliver its version does not move on.
 """
 
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import closing, suppress
 from dataclasses import replace
-from typing import Final, TypeVar
+from typing import Final, NamedTuple, TypeVar
 
 from peer.fetching.cancelling import reading_until
 from peer.fetching.resolver import Resolver
@@ -31,7 +34,12 @@ from peer.transfer.download.downloader import Cancelled, NoSource
 from peer.transfer.download.name_watch import NameWatch, Silence
 from peer.transfer.download.request import FetchRequest, Resolved
 from tracker_raft.errors import Busy, NotTrusted, P2PError
-from tracker_raft.protocol.commands import FileRecord, parse_content_hex, split_reference
+from tracker_raft.protocol.commands import (
+    FileRecord,
+    PeerRecord,
+    parse_content_hex,
+    split_reference,
+)
 from tracker_raft.support.lateness import PATIENCE_MAX_S, PATIENCE_S
 from tracker_raft.support.system import real_time as time
 
@@ -39,19 +47,55 @@ T = TypeVar("T")
 
 LOOK_S: Final = 1.0
 """A fetch that has received nothing for this long looks its name up, and repeats that as often."""
+QUICKER: Final = 5
+"""One that has moved on before looks this many times as often, because the next edit may follow a
+version within a second."""
 ASK_S: Final = 1.0
-MOVES_MAX: Final = 100
-"""The most times that one fetch moves on, because edits may come faster than it can finish."""
+VAIN_MOVES: Final = 10
 
 _log = logging.getLogger(__name__)
 
 
-def is_lost(silent_s: float, *, is_listed: bool, is_connected: bool) -> bool:
+def is_lost(silent_s: float, *, is_listed: bool, is_connected: bool | None) -> bool:
     """Decide whether a version has lost its sources. ``is_listed`` says that the trackers name a
-    complete one, which they also do for a minute after its death."""
+    complete one, which they also do for a minute after its death. ``is_connected`` says that a peer
+    may be sending something, and is None if the fetch does not report that."""
+    if is_connected:
+        return silent_s >= PATIENCE_MAX_S
     if not is_listed:
         return silent_s >= LOOK_S
-    return silent_s >= (PATIENCE_MAX_S if is_connected else PATIENCE_S)
+    return silent_s >= (PATIENCE_MAX_S if is_connected is None else PATIENCE_S)
+
+
+class Headway(NamedTuple):
+    """What the attempts of one fetch have achieved. Pure.
+
+    A new version is no progress by itself. The fetch is stuck if its attempts together have
+    received nothing for its time-out. It is also stuck if edits undo what arrives: for that long it
+    has never held more than before, and :data:`VAIN_MOVES` attempts have ended with no more than
+    the one before them.
+    """
+
+    gained_at_s: float
+    attempts: int = 0
+    held: int = 0
+    held_most: int = 0
+    vain: int = 0
+    silent_s: float = 0.0
+
+    def after(self, held: int, silent_s: float, now_s: float, *, has_received: bool) -> Headway:
+        """Add an attempt that has ``held`` bytes, and has ended with ``silent_s`` of silence."""
+        if not has_received and held <= self.held:
+            silent_s += self.silent_s
+        if held > self.held_most:
+            return Headway(now_s, self.attempts + 1, held, held, 0, silent_s)
+        vain = self.vain + (held <= self.held)
+        return Headway(self.gained_at_s, self.attempts + 1, held, self.held_most, vain, silent_s)
+
+    def is_stuck(self, timeout_s: float, now_s: float) -> bool:
+        """Decide whether to move on no more. The first attempt has a time-out of its own."""
+        is_undone = self.vain >= VAIN_MOVES and now_s - self.gained_at_s >= timeout_s
+        return self.attempts > 1 and (is_undone or self.silent_s >= timeout_s)
 
 
 def moving_on(
@@ -61,30 +105,35 @@ def moving_on(
     found: Resolved,
     attempt: Callable[[FetchRequest, Resolved], T],
     *,
+    timeout_s: float,
     reports: bool = True,
 ) -> T:
     """Return the result of ``attempt`` for the version ``found``, or for one that replaces it.
 
-    ``reports`` says that an attempt reports its progress. Otherwise it counts as silent until it
-    calls ``confirm`` of its request.
+    ``timeout_s`` limits the time without progress. ``reports`` says that an attempt reports its
+    progress. Otherwise it counts as silent until it calls ``confirm`` of its request.
     """
     if not request.moves_on:
         return attempt(request, found)
+    headway = Headway(time.monotonic())
     try:
-        for _ in range(MOVES_MAX):
-            if (record := found.record) is None or not _can_move(request, found):
-                break
-            with closing(_Succession(trackers, resolver, request, record, reports)) as succession:
+        while (record := found.record) is not None and _can_move(request, found):
+            succession = _Succession(
+                trackers, resolver, request, record, reports, headway, timeout_s
+            )
+            with closing(succession):
                 try:
                     return attempt(succession.watched(), found)
                 except P2PError as error:
                     if (newer := succession.after(error)) is None:
                         raise
             assert newer.record is not None
-            _log.warning(
+            _log.log(
+                logging.INFO if headway.attempts else logging.WARNING,
                 "%s: v%d is no longer served; fetching v%d instead",
                 *(request.name, record.version, newer.record.version),
             )
+            headway = succession.headway()
             found = newer
         return attempt(request, found)
     except NoSource as error:
@@ -129,12 +178,17 @@ class _Succession:
         request: FetchRequest,
         record: FileRecord,
         reports: bool,
+        before: Headway,
+        timeout_s: float,
     ) -> None:
+        self._before, self._timeout_s = before, timeout_s
+        self._held: int | None = None
+        self._has_received = False
         self._trackers, self._resolver = trackers, resolver
         self._request, self._record, self._reports = request, record, reports
         self._cancel = Cancel(*filter(None, [request.cancel]))
         self._scope: Scope | None = None
-        self._outcome: Resolved | NotTrusted | None = None
+        self._outcome: Resolved | NotTrusted | NoSource | None = None
         self._is_delivering = False
         self._last: Progress | None = None
         self._reported_at_s = time.monotonic()
@@ -153,6 +207,9 @@ class _Succession:
         now_s = time.monotonic()
         awaits_data = moment.phase == "fetching" and not moment.reads_origin
         self._silence.note(moment, now_s, awaits_data=awaits_data)
+        if moment.phase == "fetching" and moment.bytes_total:
+            self._has_received |= self._held is not None and moment.bytes_done > self._held
+            self._held = moment.bytes_done
         self._last, self._reported_at_s = moment, now_s
         if self._silent_s() >= LOOK_S:
             self._begin(0.0)
@@ -160,6 +217,15 @@ class _Succession:
     def _silent_s(self) -> float:
         """A fetch that has stopped reporting works on its files, which is no silence."""
         return (self._reported_at_s if self._reports else time.monotonic()) - self._silence.since_s
+
+    def headway(self) -> Headway:
+        """Return what the fetch has achieved if this attempt ends now."""
+        held = self._before.held if self._held is None else self._held
+        ended = held, self._silent_s(), time.monotonic()
+        return self._before.after(*ended, has_received=self._has_received)
+
+    def _is_stuck(self) -> bool:
+        return self.headway().is_stuck(self._timeout_s, time.monotonic())
 
     def _begin(self, first_s: float) -> None:
         # The origin of a version is a source that no tracker lists.
@@ -170,23 +236,38 @@ class _Succession:
 
     def _step(self, _now_s: float) -> float:
         assert self._scope is not None
-        if self._silent_s() >= LOOK_S:
-            with suppress(P2PError):  # the attempt reports trackers that do not answer
-                outcome = call_aside(self._scope, "fetch-successor", self._successor)
-                if outcome is not None and self._silent_s() >= LOOK_S:
-                    self._outcome = outcome
-                    self._cancel.set()
-        return LOOK_S
+        if self._silent_s() < LOOK_S:
+            return LOOK_S / QUICKER
+        outcome: Resolved | NotTrusted | NoSource | None = None
+        with suppress(P2PError):  # the attempt reports trackers that do not answer
+            outcome = call_aside(self._scope, "fetch-successor", self._successor)
+        lacking = "" if self._last is None else self._last.lacking
+        if (lacking or isinstance(outcome, Resolved)) and self._is_stuck():
+            outcome = self._restless(lacking)
+        if outcome is not None and self._silent_s() >= LOOK_S:
+            self._outcome = outcome
+            self._cancel.set()
+        return LOOK_S / QUICKER if self._before.attempts else LOOK_S
+
+    def _restless(self, lacking: str) -> NoSource:
+        error = NoSource(
+            f"{self._request.name} changes faster than it arrives: {self._before.attempts + 1} "
+            f"versions were tried, and no peer has {lacking or 'the rest'} of "
+            f"v{self._record.version}; the fetch has not finished. Repeat it when the edits are "
+            f"over, or leave files that always change out with --exclude"
+        )
+        error.timed_out = True
+        return error
 
     def _successor(self, *, has_failed: bool = False) -> Resolved | NotTrusted | None:
         """Return the version to move on to, or why it is refused. None means to stay."""
         request, content = self._request, self._record.content
         present = NameWatch(self._trackers, request.name).successor(self._record, ASK_S)
-        if present is None or not (present.origin or self._is_listed(present.content)):
+        if present is None or not (present.origin or self._listed(present.content)):
             return None
         if not has_failed:
-            is_listed = self._is_listed(content)
-            is_connected = self._last is None or self._last.peers > 0
+            is_listed, last = any(one.complete for one in self._listed(content)), self._last
+            is_connected = None if last is None else last.peers > 0 and not last.lacking
             if not is_lost(self._silent_s(), is_listed=is_listed, is_connected=is_connected):
                 return None
         try:
@@ -195,8 +276,8 @@ class _Succession:
             return distrust
         return None if found.is_local or found.content == content else found
 
-    def _is_listed(self, content: bytes) -> bool:
-        return any(one.complete for one in self._trackers.peers(content, deadline_s=ASK_S).peers)
+    def _listed(self, content: bytes) -> Sequence[PeerRecord]:
+        return self._trackers.peers(content, deadline_s=ASK_S).peers
 
     def _confirm(self) -> None:
         self.close()
@@ -207,15 +288,16 @@ class _Succession:
 
     def after(self, error: P2PError) -> Resolved | None:
         """Return the version to move on to after the attempt has raised ``error``, if there is
-        one. Raises :class:`NotTrusted`."""
+        one. Raises :class:`NotTrusted`, and :class:`NoSource` if the fetch is stuck."""
         self.close()
         if self._is_delivering or self._request.cancelled():
             return None
         has_no_source = isinstance(error, NoSource) or isinstance(error.__cause__, NobodyServes)
-        if self._outcome is None and has_no_source and not self._request.stopped():
+        may_move = has_no_source and not self._request.stopped() and not self._is_stuck()
+        if self._outcome is None and may_move:
             with suppress(P2PError), reading_until(self._request.cancel, ""):
                 self._outcome = self._successor(has_failed=True)
-        if isinstance(self._outcome, NotTrusted):
+        if isinstance(self._outcome, P2PError):
             raise self._outcome from None
         return self._outcome
 

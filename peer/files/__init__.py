@@ -22,7 +22,8 @@ These modules fetch:
    keeps running ones apart. :mod:`.volume` learns what the destination's volume can do, and
    :mod:`.staging` serves one that cannot write in place.
 2. :mod:`.resume` finds pieces that are on disk already, and :mod:`.local_copy` a whole content.
-   :mod:`.equal_pieces` finds those that need not travel twice.
+   :mod:`.equal_pieces` finds those that need not travel twice, and :mod:`.carrying` those in the
+   partial of a version that was given up.
 3. :mod:`.touches` tells which files something else may have changed, and :mod:`.verification`
    hashes those again.
 4. :mod:`.delivery` syncs the content, and :mod:`.kept_rights` gives it the destination's rights.

@@ -1,4 +1,5 @@
-"""Keeps the partials that earlier fetches have left at a destination from blocking a later one.
+"""Keeps the partials that earlier fetches have left at a destination from blocking a later one, and
+passes that of a version that was given up on to the next.
 
 Rules
 -----
@@ -16,21 +17,29 @@ import errno
 import hashlib
 import itertools
 import os
+from collections.abc import Sequence
 from contextlib import ExitStack, suppress
 from functools import cache
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
+from peer.content.manifest import Kind, Manifest
+from peer.content.ranges import Ranges
 from peer.files.destination import FreeBytes, part_path, partials_at, space_of
 from peer.files.final_name import move_to_new
-from peer.files.partial import allocated_bytes, if_abandoned, is_held, remove_left
+from peer.files.partial import Partial, allocated_bytes, if_abandoned, is_held, remove_left
 from peer.files.removal import remove
+from peer.files.touches import Touches
 from peer.files.volume import Volume, lacks_inodes, volume_at
 from tracker_raft.errors import LocalError
 from tracker_raft.support.output.units import first_few
 from tracker_raft.support.system import syscalls
+from tracker_raft.support.system.late_imports import LATE_IMPORT
 from tracker_raft.support.system.own_files import make_directories, open_own
 from tracker_raft.support.system.user_dirs import user_state
+
+if TYPE_CHECKING:
+    from peer.files.carrying import Carried
 
 KEY_FILE: Final = "partials.key"
 """The file in the user's state with the secret from which the names of partials are derived."""
@@ -116,16 +125,90 @@ def remove_leftovers(destination: Path) -> None:
         remove_left(left)
 
 
-def pass_on(old: Path, new: Path) -> None:
+def pass_on(old: Path, new: Path) -> bool:
     """Make the abandoned partial ``old`` the start of the partial ``new``, or else remove it. The
-    fetch that resumes it uses only the pieces that match its own hashes. It raises nothing."""
+    fetch that resumes it uses only the pieces that match its own hashes. Return whether it is at
+    ``new`` now. It raises nothing."""
     with if_abandoned(old) as is_abandoned:
         if not is_abandoned or old == new:
-            return
+            return is_abandoned
         try:
             move_to_new(old, new)
         except (OSError, LocalError):
             remove(old)
+            return False
+    return True
+
+
+class Left(NamedTuple):
+    """What a download knew about its partial when it ended."""
+
+    manifest: Manifest
+    have: Ranges
+    touches: Touches
+    written: tuple[int, ...] | None = None
+    """The :func:`written_stamp` of a single file that was untouched when it was passed on."""
+
+
+def written_stamp(status: os.stat_result) -> tuple[int, ...]:
+    """Return what a write changes, and a rename or a chmod does not. A program can set it back, so
+    it only bridges the moment of such a step."""
+    return status.st_ino, status.st_size, status.st_mtime_ns
+
+
+class Relay:
+    """Passes one partial from each download of a name to the next, together with what is known
+    about its pieces. One download at a time may use it."""
+
+    def __init__(self) -> None:
+        self.part: Path | None = None
+        self.unknown: Path | None = None
+        """A partial that must stay as it is, but may have pieces for the first download."""
+        self.manifest: Manifest | None = None
+        """The manifest of the last download that did not finish."""
+        self._left: Left | None = None
+
+    def keep(self, part: Path, manifest: Manifest, have: Ranges, touches: Touches | None) -> None:
+        """Take over from a download that has ended. Without ``touches``, its pieces are hashed."""
+        self.part, self.manifest, self.unknown = part, manifest, None
+        self._left = None if touches is None else Left(manifest, have, touches)
+
+    def move_to(self, part: Path) -> bool:
+        """Make the kept partial that of the next download, and return whether there was one. It
+        raises nothing."""
+        old, left, self.part, self._left = self.part, self._left, part, None
+        if old is None:
+            return False
+        before = None
+        with suppress(OSError):
+            before = os.lstat(old)
+        if before is None or not pass_on(old, part):
+            return False
+        if left is None or left.manifest.kind is Kind.TREE:
+            self._left = left
+        elif left.touches.vouches_for(0, before):
+            with suppress(OSError):
+                if written_stamp(after := os.lstat(part)) == written_stamp(before):
+                    left.touches.note(0, after)
+                    self._left = left._replace(written=written_stamp(after))
+        return True
+
+    def carried(self, partial: Partial, manifest: Manifest, files: Sequence[int]) -> Carried | None:
+        """Return what is known about the moved partial, which the next download has locked."""
+        left, self._left = self._left, None
+        if left is None or left.manifest.piece_bytes != manifest.piece_bytes:
+            return None
+        if left.manifest.kind is not manifest.kind:
+            return None
+        with LATE_IMPORT:
+            from peer.files.carrying import Carried  # most fetches have one version
+        return Carried(left, partial, manifest, files)
+
+    def end(self) -> None:
+        """Remove what was not passed on, because a version has arrived. It raises nothing."""
+        if self.part is not None:
+            remove_left(self.part)
+        self.part = self.manifest = self.unknown = self._left = None
 
 
 def make_room(destination: Path, part: Path, size: int, entries: int, free: FreeBytes) -> int:

@@ -7,7 +7,8 @@ Rules
   and only matching hashes count. So nothing can claim a missing piece (after SIGKILL, a power cut,
   a full disk or an edit), a piece counts from its last written byte, and no write is spent on
   bookkeeping. The price is hashing at 1.5 GB/s per thread; holes, which make up most of a large
-  partial, are skipped.
+  partial, are skipped. Only a process that has written a partial itself need not read it again
+  (:mod:`peer.files.carrying`).
 * Memory does not grow with the content: each thread has a buffer of one piece.
 """
 

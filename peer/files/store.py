@@ -47,6 +47,7 @@ from peer.files.destination import (
 )
 from peer.files.holes import ZeroPieces, write_sparse
 from peer.files.leftovers import (
+    Relay,
     for_this_user,
     give_way_after,
     make_room,
@@ -80,6 +81,7 @@ from tracker_raft.support.system.stopping import finishing
 from tracker_raft.support.system.syscalls import release, reserve
 
 if TYPE_CHECKING:
+    from peer.files.carrying import Carried
     from peer.files.written import WrittenVersions
 
 FEW_FILES = 1000
@@ -113,6 +115,7 @@ class PieceFiles(Movable):
         sparse: bool = False,
         verify: bool = False,
         written: WrittenVersions | None = None,
+        relay: Relay | None = None,
     ) -> None:
         """Create the partial, which holds the pieces until the end, or resume that of an earlier
         fetch.
@@ -124,7 +127,7 @@ class PieceFiles(Movable):
 
         ``sparse`` reserves no space, because few pieces may arrive. ``verify`` makes :meth:`finish`
         hash all files again. ``written`` is the record of a follower, which replaces only its own
-        files.
+        files. ``relay`` brings the partial of another version, and takes this one at the end.
 
         Raises :class:`LocalError`, or :class:`BadRequest` for ``include``. No new file is left
         then.
@@ -142,7 +145,7 @@ class PieceFiles(Movable):
         if self._repairs and not include:
             self._beside = Ranges(*self.selected.pieces.gaps(0, manifest.pieces.count))
         self._update = update
-        self._sparse = sparse
+        self._sparse, self._relay = sparse, relay or Relay()
         self._tree = manifest.kind is Kind.TREE
         self._verifies_all = verify
         self._touches = Touches(len(manifest.files), self.selected.size)
@@ -185,6 +188,7 @@ class PieceFiles(Movable):
         with explained(f"write {destination}"):
             self._delivery.begin()
             self.will_sync = self._delivery.syncs()
+            self._relay.move_to(self.part)
             found = allocated_bytes(self.part)
             if not sparse:
                 self._check_space(self._partial, free, found)
@@ -197,9 +201,11 @@ class PieceFiles(Movable):
                 self._target.check_symlinks()
                 if self._is_staged:
                     self._partial.lock()
-                self._partial.prepare(self._touches.note)
+                carried = self._relay.carried(self._partial, manifest, self.selected.files)
+                note = self._touches.note
+                self._partial.prepare(carried.noting(note) if carried else note)
                 failpoints.reach("partial.made")
-                self._take_up(bool(found), local, stopped)
+                self._take_up(bool(found), carried, local, stopped)
                 failpoints.reach("resume.checked")
                 self.bytes_at_start = self._bytes_here() - self.zeros.made_bytes
             except BaseException as error:
@@ -476,8 +482,13 @@ class PieceFiles(Movable):
     def close(self) -> None:
         """Close the files. Before :meth:`finish` the partial is kept for the next fetch, unless it
         has no valid piece or the disk is full. It is idempotent, and raises nothing."""
-        if self.kept is not None and self._partial.is_locked:
-            self._release_space()
+        if self._finished_ns is None and self._partial.is_locked:
+            self._touches.end_watch()
+            if self.kept is not None:
+                self._release_space()
+            # A verification notes the stamps of damaged files too.
+            touches = None if self._is_sealed else self._touches
+            self._relay.keep(self.part, self.manifest, self.verified, touches)
         self._end(keep=self.kept is not None)
 
     def _release_space(self) -> None:
@@ -491,10 +502,11 @@ class PieceFiles(Movable):
                 flags = os.O_WRONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
                 fd = os.open(self._prefix + entry.path, flags)
                 try:
-                    for start, end in gaps:
-                        offset = (start - run.first) * piece_bytes
-                        if not release(fd, offset, (end - start) * piece_bytes) and end == run.end:
-                            os.ftruncate(fd, offset)
+                    with self._touches.writing(file, fd):
+                        for start, end in gaps:
+                            offset, size = (start - run.first) * piece_bytes, end - start
+                            if not release(fd, offset, size * piece_bytes) and end == run.end:
+                                os.ftruncate(fd, offset)
                 finally:
                     os.close(fd)
 
@@ -561,7 +573,13 @@ class PieceFiles(Movable):
 
     # -- what is here already ---------------------------------------------------------------------
 
-    def _take_up(self, found: bool, local: LocalPieces | None, stopped: Callable[[], bool]) -> None:
+    def _take_up(
+        self,
+        found: bool,
+        carried: Carried | None,
+        local: LocalPieces | None,
+        stopped: Callable[[], bool],
+    ) -> None:
         """Find existing pieces in the partial, at the old destination and in ``local``."""
         manifest, files = self.manifest, self.selected.files
 
@@ -571,11 +589,12 @@ class PieceFiles(Movable):
                 self._add(span.piece)
 
         if found:
-            left = pieces_in_partial(manifest, self._prefix, files)
+            unknown = carried.take(files, self._add) if carried else files
+            left = pieces_in_partial(manifest, self._prefix, unknown)
             hash_candidates(left, manifest.piece_bytes, known, stopped)
         self._make_holes()
         replaces = self._update and exists(self.destination)
-        if not replaces and local is None:
+        if not replaces and local is None and self._relay.unknown is None:
             return
         lacking = lacking_by_hash(manifest, self.selected.pieces, self._have)
 
@@ -589,6 +608,8 @@ class PieceFiles(Movable):
 
         old = pieces_below(self.destination, manifest.piece_bytes) if replaces else ()
         others = () if local is None else local.places(lacking)
+        if self._relay.unknown is not None:
+            others = chain(others, pieces_below(self._relay.unknown, manifest.piece_bytes))
         hash_candidates(chain(old, others), manifest.piece_bytes, copy, stopped)
 
     def _make_holes(self) -> None:

@@ -91,6 +91,11 @@ class Touches:
             return True
         return before != self._stamps[file]
 
+    def vouches_for(self, file: int, status: os.stat_result) -> bool:
+        """Return whether the file is as the fetch has left it, after :meth:`end_watch`."""
+        is_same = self._stamps[file] == _stamp(status)
+        return is_same and file not in self._doubted and not has_coarse_time(status)
+
     def end_watch(self) -> None:
         """Stop watching with inotify. The fetch writes no more, so time stamps show every later
         change. It is idempotent."""

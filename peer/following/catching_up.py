@@ -7,6 +7,8 @@ Rules
 * A fetch is hopeless if it receives nothing for one patience
   (:mod:`tracker_raft.support.lateness`). The follower waits twice as long after each such
   fetch, so a link that is merely slow gets the time that it needs.
+* A fetch is also hopeless once its peers have lacked the rest for :data:`STARVED_S`, as after an
+  edit of a shared file. That says nothing about the link, so the next fetch gets no more time.
 """
 
 from __future__ import annotations
@@ -20,6 +22,7 @@ from tracker_raft.protocol.changes import REMOVED, VERSION_REMOVED, Change
 from tracker_raft.protocol.commands import FileRecord, split_reference
 from tracker_raft.support.lateness import PATIENCE_S
 
+STARVED_S: Final = 1.0
 DOUBLINGS_MAX: Final = 16
 DELIVERED_MAX: Final = 64
 
@@ -33,6 +36,8 @@ class Pace:
         self._fetching: FileRecord | None = None
         """It is None during a read at an origin, whose files have no version yet."""
         self._is_lagging, self._stalls = False, 0
+        self.was_starved = False
+        """Whether the last fetch was given up while no peer had its rest."""
 
     def begin(self, record: FileRecord | None) -> None:
         self._fetching = record
@@ -43,9 +48,11 @@ class Pace:
         *,
         is_taken_back: bool,
         silent_s: float = 0.0,
+        is_starved: bool = False,
     ) -> bool:
-        """Decide whether to give up the fetch, while the name means ``present``."""
-        is_stalled = silent_s >= PATIENCE_S * (1 << self._stalls)
+        """Decide whether to give up the fetch, while the name means ``present``.
+        ``is_starved`` says that no peer has anything that the fetch lacks."""
+        is_stalled = silent_s >= (STARVED_S if is_starved else PATIENCE_S * (1 << self._stalls))
         if (fetching := self._fetching) is None:
             gives_up = self._is_lagging = present is not None and is_stalled
         elif is_taken_back:
@@ -54,14 +61,16 @@ class Pace:
         else:
             course = self._next(fetching, present, is_hopeless=is_stalled)
             gives_up, self._is_lagging = course.taken != fetching.version, course.is_lagging
-        if gives_up and is_stalled:
+        if gives_up:
+            self.was_starved = is_starved
+        if gives_up and is_stalled and not is_starved:
             self._stalls = min(self._stalls + 1, DOUBLINGS_MAX)
         return gives_up
 
     def finished(self, content: bytes, present: FileRecord | None) -> None:
         """Note a version that was delivered while the name meant ``present``."""
         self.delivered.append(content)
-        done = self._fetching
+        done, self.was_starved = self._fetching, False
         self._is_lagging = done is not None and self._next(done, present, has_begun=True).is_lagging
         self._stalls = self._stalls if self._is_lagging else 0
 

@@ -22,6 +22,9 @@ from tracker_raft.support.system import real_time as time
 
 LOOK_S: Final = 1.0
 """A fetch looks up its name at this interval."""
+STARVED_LOOK_S: Final = 0.2
+"""The interval while one version after another lacks a file, because the next edit may follow a
+version within a second."""
 ASK_S: Final = 2.0
 """The time limit for one look-up of the followed name, during which the fetch reports no
 progress."""
@@ -72,9 +75,11 @@ class CancelWhenSuperseded(Cancel):
         if now_s < self._look_at_s or self.is_set():
             return
         is_answered = self._look(ASK_S)
-        self._look_at_s = self._clock() + (LOOK_S if is_answered else OUTAGE_S)
+        is_starved = bool(moment.lacking) and self._record is not None
+        pause_s = STARVED_LOOK_S if is_starved and self._pace.was_starved else LOOK_S
+        self._look_at_s = self._clock() + (pause_s if is_answered else OUTAGE_S)
         if is_answered or self._is_taken_back:
-            self._decide(now_s - self._silence.since_s)
+            self._decide(now_s - self._silence.since_s, is_starved=is_starved)
 
     def confirm(self) -> None:
         """Look once more, just before the delivery. Raises :class:`Cancelled` if the version was
@@ -86,8 +91,13 @@ class CancelWhenSuperseded(Cancel):
         if self.is_set():
             raise Cancelled(f"cancelled; this version of {self._name} was not delivered")
 
-    def _decide(self, silent_s: float = 0.0) -> None:
-        if self._pace.gives_up(self.present, is_taken_back=self._is_taken_back, silent_s=silent_s):
+    def _decide(self, silent_s: float = 0.0, *, is_starved: bool = False) -> None:
+        if self._pace.gives_up(
+            self.present,
+            is_taken_back=self._is_taken_back,
+            silent_s=silent_s,
+            is_starved=is_starved,
+        ):
             self.set()
 
     def _look(self, seconds: float) -> bool:

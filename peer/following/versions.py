@@ -10,6 +10,7 @@ from functools import partial
 from typing import NamedTuple
 
 from peer.fetching.source_errors import SourceFailed
+from peer.files.leftovers import Relay
 from peer.following import fetch_plan
 from peer.following.catching_up import Pace
 from peer.following.fetch_plan import Action, Meaning, State
@@ -50,7 +51,7 @@ class Versions:
         self._host, self._client, self._options = fetcher.sources.host, client, options
         self._fetch, self._stop, self._on_heard = fetch, stop, on_heard
         self._looks = Looks(fetcher, client, options, stop, on_heard)
-        self._state, self._pace = State(), Pace()
+        self._state, self._pace, self._relay = State(), Pace(), Relay()
         self._usual = FetchRequest(
             options.name, DownloadOptions(), options.dest, link=options.link, seed=options.seed
         )
@@ -137,7 +138,7 @@ class Versions:
         options, record = self._options, meaning.record
         request = replace(
             self._usual,
-            options=DownloadOptions(confirm=watch.confirm),
+            options=DownloadOptions(confirm=watch.confirm, relay=self._relay),
             signed_by=options.signed_by if record is None else after_first(options.signed_by),
             progress=watch,
             stall_timeout_s=options.stall_timeout_s,

@@ -59,7 +59,9 @@ class Wanted:
 
     def lasting(self) -> Wanted:
         """Return these arguments without their deadline, for a file that is already open."""
-        options = replace(self.request.options, until_s=None, silent_s=0.0)
+        options = replace(
+            self.request.options, until_s=None, silent_s=0.0, outlasts_withdrawal=False
+        )
         return replace(self, request=replace(self.request, options=options))
 
 
@@ -245,6 +247,8 @@ class Reader:
             store = arrived_store(download, request.options.until_s, shared.demand, cancel)
             entry = self._remember(content, store.manifest).index.file(wanted.path)
             file = ArrivingFile(download, entry.path, demand=shared.demand)
+            if isinstance(request, ResolvedRequest) and request.awaits_edits:
+                file.wait_if_lacking(request.options.until_s, cancel)  # an open file cannot move on
             again = partial(self._source, wanted.lasting())
             reopen = partial(DemandSource, shared, file, again, leave, eager=False)
             on_close = partial(self._leave_download, file, reopen, leave)

@@ -24,12 +24,25 @@ def unserved(
 ) -> set[bytes]:
     """Return the ``contents`` that no peer has whole, not counting the peer ``besides``.
     ``deadline_s`` applies to each request. Errors of the trackers pass through."""
+    found = without_seeder(client, contents, besides=besides, level=level, deadline_s=deadline_s)
+    return set(found)
 
-    def is_served(content: bytes) -> bool:
+
+def without_seeder(
+    client: TrackerClient,
+    contents: Iterable[bytes],
+    *,
+    besides: str = "",
+    level: commands.Level = commands.Level.SESSION,
+    deadline_s: float | None = None,
+) -> dict[bytes, bool]:
+    """Return the contents of :func:`unserved`, each with whether a peer has a part of it."""
+
+    def copies(content: bytes) -> list[bool]:
         peers = client.peers(content, limit=2, level=level, deadline_s=deadline_s).peers
-        return any(one.complete and one.peer != besides for one in peers)
+        return [one.complete for one in peers if one.peer != besides]
 
     asked = [*dict.fromkeys(contents)]
     with ThreadPoolExecutor(AT_ONCE) as pool:
-        answers = zip(asked, pool.map(is_served, asked), strict=True)
-        return {content for content, served in answers if not served}
+        answers = zip(asked, pool.map(copies, asked), strict=True)
+        return {content: bool(whole) for content, whole in answers if not any(whole)}

@@ -34,6 +34,7 @@ The loop:
 A host fetches:
 
 * :mod:`fetches` runs one fetch for each content, and :mod:`transfers` moves its pieces.
+  :mod:`starved` passes a partial on to the version that follows an edit.
 * :mod:`previous` chooses the stored version from which a fetch takes deltas.
 * :mod:`bound` reads bound names, :mod:`placed_jobs` retries such reads, and :mod:`drafts` takes
   their results into the store.

@@ -12,6 +12,7 @@ from pathlib import Path
 
 from peer.content.manifest import Manifest
 from peer.fetching.fetcher import Fetcher
+from peer.files.leftovers import Relay
 from peer.files.local_copy import OTHERS_POLL_S
 from peer.files.scan import Scanned
 from peer.fleet.agent.drafts import UnfinishedReads
@@ -19,6 +20,7 @@ from peer.fleet.agent.fetches import ContentFetch
 from peer.fleet.agent.interfaces import AgentPeer
 from peer.fleet.agent.plan import is_staged
 from peer.fleet.agent.previous import previous_version
+from peer.fleet.agent.starved import StarvedFetches
 from peer.fleet.store import ContentStore
 from peer.fleet.store.under_way import watched
 from peer.progress import Fetched, Progress
@@ -44,6 +46,7 @@ class PeerTransfers:
     ) -> None:
         self._peer, self._fetcher, self._store = peer, fetcher, store
         self._unfinished = unfinished or UnfinishedReads(store)
+        self._starved = StarvedFetches(store)
 
     def fetch(
         self, fetch: ContentFetch, into: Path, needs_pieces: Callable[[Manifest], bool]
@@ -53,8 +56,20 @@ class PeerTransfers:
         if self._wait_for_read(name, fetch) and self._store.find(fetch.content) is not None:
             return Fetched(self._store.directory, ContentId(fetch.content), 0, 0.0, 0)
 
+        with self._starved.fetching(fetch.record.name if fetch.record else name, fetch) as relay:
+            return self._download(fetch, name, into, needs_pieces, relay)
+
+    def _download(
+        self,
+        fetch: ContentFetch,
+        name: str,
+        into: Path,
+        needs_pieces: Callable[[Manifest], bool],
+        relay: Relay,
+    ) -> Fetched:
         def prepare(manifest: Manifest) -> bool:
             self._unfinished.pass_on(name, manifest, fetch.content, into)
+            self._starved.pass_on(relay, fetch.content, into)
             return needs_pieces(manifest)
 
         previous = previous_version(self._store, fetch.name)
@@ -63,6 +78,7 @@ class PeerTransfers:
             previous=previous,
             earlier=() if previous is None else (previous.manifest,),
             needs_pieces=prepare,
+            relay=relay,
         )
         request = FetchRequest(
             fetch.content.hex(),

@@ -68,6 +68,8 @@ def progress_in(event: Mapping[str, Any]) -> Progress:
     known = {field.name for field in fields(Progress)}
     if not isinstance(event.get("silent_s"), float):
         known.remove("silent_s")
+    if not isinstance(event.get("lacking"), str):
+        known.remove("lacking")
     try:
         moment = Progress(**{name: value for name, value in event.items() if name in known})
         numbers = (moment.bytes_done, moment.bytes_total, moment.peers, moment.rate_bytes_s)

@@ -10,14 +10,14 @@ import math
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from peer.fleet.agent_socket.location import find_socket
 from peer.fleet.fetching.bad_releases import warn_of_bad_release
 from peer.tasks.foreign import cancelled_after
 from peer.transfer.download.downloader import TICK_S
 from peer.transfer.download.time_limits import for_agent
-from tracker_raft.errors import NotFound
+from tracker_raft.errors import NotFound, P2PError
 from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 if TYPE_CHECKING:
@@ -33,6 +33,8 @@ if TYPE_CHECKING:
     from peer.trackers import Trackers
     from peer.transfer.download.downloader import Download
     from peer.transfer.download.request import ResolvedRequest
+
+ASK_S: Final = 1.0
 
 
 class AgentAndStore:
@@ -83,7 +85,13 @@ class AgentAndStore:
         if agent is None and store is None:
             return None
         return AgentFetch(
-            agent, request, patience_s, store, direct=direct, records_use=not sickness
+            agent,
+            request,
+            patience_s,
+            store,
+            direct=direct,
+            records_use=not sickness,
+            timeout_s=timeout_s,
         )
 
     def manifest(self, content: bytes) -> Manifest | None:
@@ -122,12 +130,22 @@ class AgentAndStore:
     ) -> VersionFile | None:
         content = request.content
         if not request.offline and (agent := self.agent(for_agent(timeout_s))) is not None:
+            if request.awaits_edits and self._is_served_in_part(request):
+                return None  # only a download of this process shows whether the file is missing
             with LATE_IMPORT:
                 from peer.fleet.fetching.agent_file import open_through
             with cancelled_after(request.left_s) as late:
                 return open_through(agent, content, path, direct, on_demand=on_demand, late=late)
         store = self.store_with(content) if request.is_local else None
         return None if store is None else _open_stored(store, content, path)
+
+    def _is_served_in_part(self, request: ResolvedRequest) -> bool:
+        if not self.host.has(request.content):
+            with suppress(P2PError):
+                limit_s = min(ASK_S, max(request.left_s or math.inf, TICK_S))
+                peers = self._trackers.peers(request.content, deadline_s=limit_s).peers
+                return bool(peers) and not any(one.complete for one in peers)
+        return False
 
     def open_for_stream(
         self,

@@ -29,7 +29,7 @@ from peer.reading.checked_file import HEALS_MAX, DamagedFile, repair, with_repai
 from peer.tasks import Scope
 from peer.tasks.foreign import cancelled_after
 from peer.transfer.download import time_limits
-from peer.transfer.download.downloader import Cancelled, Download
+from peer.transfer.download.downloader import Cancelled, Download, NoSource
 from peer.transfer.download.request import ResolvedRequest
 from tracker_raft.errors import (
     BadRequest,
@@ -61,7 +61,8 @@ class AgentFetch:
     ``direct`` builds the download that takes over if the agent cannot help, given the time without
     progress so far. Only :meth:`run` needs it. ``patience_s`` is the longest such time. ``here`` is
     a store that already has the content. ``agent`` is None if only that store can deliver it.
-    Without ``records_use``, a copy writes nothing to the store.
+    Without ``records_use``, a copy writes nothing to the store. ``timeout_s`` replaces the patience
+    while no peer has what the agent lacks, because a download could only repeat its work.
     """
 
     store = None
@@ -77,12 +78,14 @@ class AgentFetch:
         *,
         direct: Callable[[float], Download] | None = None,
         records_use: bool = True,
+        timeout_s: float = 0.0,
     ) -> None:
         self._agent = agent
         self._here, self._records_use = here, records_use
         self._wanted = wanted
         self._direct = direct
-        self._patience_s = patience_s
+        self._patience_s, self._timeout_s = patience_s, max(timeout_s, patience_s)
+        self._lacking = ""
         self._alive_at_s = time.monotonic()
         self._bytes_done = 0
         self._first_bytes: int | None = None
@@ -101,11 +104,25 @@ class AgentFetch:
         try:
             return self._run(time.monotonic())
         except AgentFailed as error:
+            self._check_lacking(error)
             if wanted.link:
                 _log.warning("fetching a copy without the agent, nothing is hard-linked: %s", error)
             elif self._bytes_done or not error.quiet:
                 _log.warning("fetching without the agent: %s", error)
         return self._direct(time.monotonic() - self._alive_at_s).run()
+
+    def _check_lacking(self, error: AgentFailed) -> None:
+        """Raise :class:`NoSource` if the time-out has passed while no peer had the rest. That of
+        the agent may end a moment sooner."""
+        silent_s = time.monotonic() - self._alive_at_s
+        if self._lacking and silent_s >= self._timeout_s - time_limits.STEP_MIN_S:
+            failure = NoSource(
+                f"no peer sent the agent {self._lacking} for {silent_s:.1f} s; "
+                f"{self._wanted.destination} was not created. Their sharer has edited the files, "
+                f"or has left. Fetch again once they are shared"
+            )
+            failure.timed_out = True
+            raise failure from error
 
     def _run(self, started_s: float) -> Fetched:
         wanted = self._wanted
@@ -248,7 +265,8 @@ class AgentFetch:
             return early.last_event()
 
     def _silence(self) -> NothingArrives:
-        return NothingArrives(f"no peer sent the agent anything for {self._patience_s:g} s")
+        what = self._lacking or "anything"
+        return NothingArrives(f"no peer sent the agent {what} for {self._patience_s:g} s")
 
     def _running(self) -> LocalAgent:
         if self._agent is None:
@@ -299,7 +317,8 @@ class AgentFetch:
             self._bytes_done = moment.bytes_done
             if self._first_bytes is None:
                 self._first_bytes = moment.bytes_done if moment.phase == "fetching" else 0
-            if now_s - self._alive_at_s > self._patience_s:
+            self._lacking = moment.lacking if moment.bytes_total else ""
+            if now_s - self._alive_at_s > (self._timeout_s if self._lacking else self._patience_s):
                 raise self._silence()
             report(moment)
             if until_begun and moment.phase == "fetching" and moment.bytes_done:

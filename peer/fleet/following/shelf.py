@@ -172,8 +172,9 @@ class Shelf:
             with self._alone():
                 slot.mkdir(exist_ok=True)
                 lock(locks.enter_context(_opened(slot / ".lock")), shared=True)
+            given_up = request.options.relay.part if request.options.relay else None
             if not request.offline:  # else the partial of a newer version may still be needed
-                self._prune()
+                self._prune(given_up)
             manifest = None if request.seed else _manifest_in(slot, content)
             if manifest and (files := intact(manifest, path, request.stopped)):
                 fetched = replace(unmoved(path, content, manifest.size), record=request.known)
@@ -181,6 +182,8 @@ class Shelf:
                 fetched, files = self._download(request, path)
                 write_whole(slot / ".manifest", files.manifest.encode())
             self._hold(path, files, locks)
+        if given_up is not None:
+            self._prune()
         return fetched
 
     def _download(self, request: FetchRequest, path: Path) -> tuple[Fetched, Scanned]:
@@ -250,10 +253,12 @@ class Shelf:
         for path in self._held.keys() - {self._loaded}:
             self._held.pop(path).locks.close()
 
-    def _prune(self) -> None:
+    def _prune(self, given_up: Path | None = None) -> None:
+        """Remove the unused slots, except that of the partial which the next download takes."""
         with suppress(OSError, LocalError), self._alone():
             kept = (self._kept_in(file).read() for file in self._directory.glob("kept-*"))
             needed = {one.record.content.hex()[:32] for one in kept if one is not None}
+            needed.update([given_up.parent.name] if given_up else [])
             for slot in [*self._directory.iterdir()]:
                 if _SLOT.fullmatch(slot.name) and slot.name not in needed:
                     with _opened(slot / ".lock") as handle:

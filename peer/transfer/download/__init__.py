@@ -18,6 +18,7 @@ through a :class:`.interfaces.PieceSource` or a :class:`.downloader.FallbackSour
 * :mod:`.inviting` asks peers behind a router to connect to this one.
 * :mod:`.neighbours` lets only one of several neighbours use the network.
 * :mod:`.equal_pieces` requests one of several equal pieces, and copies it.
+* :mod:`.missing_files` names the files that no peer has.
 * :mod:`.partial_service` serves the pieces that have arrived to other peers.
 * :mod:`.arriving` lets a program read a file while it arrives.
 * :mod:`.name_watch` notices that a name means another version. :mod:`.latest_version` keeps a

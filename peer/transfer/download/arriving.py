@@ -101,6 +101,14 @@ def _waiting(download: Download, demand: Demand | None, cancel: Cancel | None) -
             demand.waiting -= 1
 
 
+def _left_s(until_s: float | None, awaited: str) -> float | None:
+    """Return the time until the deadline, or raise :class:`Unavailable` if it has passed."""
+    left_s = None if until_s is None else min(until_s - time.monotonic(), TIMEOUT_MAX)
+    if left_s is not None and left_s <= 0:
+        raise Unavailable(f"deadline exceeded: no peer sent {awaited}; raise deadline_s")
+    return left_s
+
+
 def arrived_store(
     download: Download,
     until_s: float | None = None,
@@ -113,10 +121,7 @@ def arrived_store(
         return store
     with _waiting(download, demand, cancel) as wait:
         while (store := download.store) is None and not download.ended:
-            left_s = None if until_s is None else min(until_s - time.monotonic(), TIMEOUT_MAX)
-            if left_s is not None and left_s <= 0:
-                raise Unavailable("deadline exceeded: no peer sent the manifest; raise deadline_s")
-            wait(left_s)
+            wait(_left_s(until_s, "the manifest"))
     if store is None:
         raise download.error or LocalError("the download ended before it began")
     return store
@@ -200,6 +205,19 @@ class ArrivingFile:
                 if download.ended:
                     raise download.error or LocalError("the download has ended")
                 wait(None)
+
+    def wait_if_lacking(self, until_s: float | None, cancel: Cancel) -> None:
+        """Wait for a piece of the file that no peer has, if there is one. Raises as the
+        constructor."""
+        download = self._download
+        if (piece := download.first_lacking(self._pieces)) is None:
+            return
+        download.request(piece, 1)
+        with _waiting(download, self._demand, cancel) as wait:
+            while not self._store.has(piece, 1):
+                if download.ended:
+                    raise download.error or LocalError("the download has ended")
+                wait(_left_s(until_s, f"all of {self.entry.path or 'the file'}"))
 
     def __repr__(self) -> str:
         return f"<ArrivingFile {self.size} bytes of {self._download!r}>"

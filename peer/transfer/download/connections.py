@@ -308,7 +308,9 @@ class DownloadConnections:
                 start_at=greeting.start_at,
                 distance=connection.distance,
                 is_far=self.peers.is_far(entry),
+                has_lost=entry.has_withdrawn,
             )
+            entry.has_withdrawn = False
             self.peers.order.greeted(entry.peer, greeting.selection)
             for record in greeting.exchanged:
                 self.peers.learn_from_peer(record, named_locally=local)
@@ -342,7 +344,7 @@ class DownloadConnections:
         for address in connection.places:
             peers.dials.ended(address, now_s, failed=failed, fruitless=fruitless)
         if trouble:
-            entry.is_busy = outcome.is_busy
+            entry.is_busy, entry.has_withdrawn = outcome.is_busy, outcome.has_withdrawn
             entry.answered = entry.answered or outcome.is_busy
             peers.broke(entry, trouble, now_s, fruitless=fruitless)
             entry.retry_at_s = max(entry.retry_at_s, now_s + outcome.retry_s)

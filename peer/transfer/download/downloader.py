@@ -30,10 +30,11 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Protocol
 
-from peer.content.manifest import Manifest, content_id, decode
+from peer.content.manifest import Kind, Manifest, content_id, decode
 from peer.content.pieces import Run, Span
 from peer.content.ranges import Ranges
 from peer.files.destination import FreeBytes, check_destination, exists, free_bytes
+from peer.files.leftovers import Relay
 from peer.files.resume import LocalPieces, RepairablePieces, manifest_to_repair
 from peer.files.scan import Scanned
 from peer.files.store import PieceFiles
@@ -175,6 +176,8 @@ class DownloadOptions:
     """The manifests of versions that this one may resemble, the likeliest first. A peer that has
     one of them sends only the difference from it. Peers see their ids, so give only published
     ones."""
+    relay: Relay | None = None
+    """Brings the partial of the version that was given up for this one, and takes this one's."""
 
 
 DEFAULTS = DownloadOptions()
@@ -284,7 +287,7 @@ class Download:
         )
         self._counters = counters or FetchCounters()
         self._stalled_s = self._reported_at_s = self._rate_bytes_s = 0.0
-        self._checking = False
+        self._checking = self._is_starved = False
         self._active_at_s = -math.inf
         self._hopeless_since_s: float | None = None
 
@@ -539,6 +542,7 @@ class Download:
                 sparse=isinstance(self._source, Demand),
                 verify=self._options.verify,
                 written=self._options.written,
+                relay=self._options.relay if self._source is None else None,
             )
         except P2PError as error:
             self.fail(error)
@@ -604,6 +608,13 @@ class Download:
         it."""
         with self.changed:
             return Ranges() if self._peers.waits_for_zone else self.swarm.unavailable()
+
+    def first_lacking(self, pieces: Run) -> int | None:
+        """Return the first of ``pieces`` that is missing here and at the peers, as far as they have
+        said what they have. Any thread may call it."""
+        with self.changed:
+            piece = self.swarm.first_lacking(pieces)
+            return piece if piece is not None and self._peers.has_answers else None
 
     def bring(self, span: Span, data: memoryview, digest: bytes | None = None) -> None:
         """Verify and store a piece that did not come from a peer. Its hash must be known.
@@ -705,6 +716,7 @@ class Download:
         outlook = Outlook.BUSY if self._search.is_held_back else self._peers.outlook(now_s)
         is_hopeful = outlook is not Outlook.NOTHING or not self._search.has_asked
         self.expects_data = is_hopeful or self._works_here()
+        self._is_starved = not is_hopeful and self._peers.has_answers
         self.changed.wait(tick_s := self._tick_s())
         woken_s = time.monotonic()
         budget.delayed(late_s := woken_s - now_s - tick_s, woken_s)
@@ -782,7 +794,17 @@ class Download:
             phase="hashing" if self._checking else "fetching",
             silent_s=None if math.isinf(silent_s := self.silent_s) else silent_s,
             reads_origin=self.rereads or (self._source is not None and self._source.is_reading),
+            lacking=self._lacking() if self._is_starved and not self._works() else "",
         )
+
+    def _lacking(self) -> str:
+        """Name what the download waits for."""
+        if self.store is None:
+            return "the list of files"
+        with LATE_IMPORT:
+            from peer.transfer.download.missing_files import named  # most downloads never wait
+        awaited = self.swarm.awaited()
+        return named(self.store.manifest, awaited) if awaited else ""
 
     def _new_bytes(self) -> tuple[int, int]:
         """Return the bytes that were verified since the start, and those of them that travelled."""
@@ -824,6 +846,8 @@ class Download:
             else:
                 pieces, ranges = self.store.manifest.pieces, self.swarm.missing()
                 missing = f"{ranges.count} of {pieces.count} pieces are missing (numbers {ranges})"
+                if self.store.manifest.kind is Kind.TREE and (files := self._lacking()):
+                    missing = f"{missing} for {files}"
             troubles = self._peers.troubles()
             if self.last_resort is not None and self.last_resort.trouble:
                 if not (troubles or kept or self._search.trouble):  # short, for an agent's report
@@ -834,6 +858,10 @@ class Download:
             if self._peers.unanswered and not self._service.can_be_reached:
                 troubles.insert(0, LISTEN)
         shown = "; ".join(troubles[:TROUBLES_SHOWN_MAX]) or NO_PEER
+        if self._is_starved and self.store is not None and self._options.local is None:
+            with LATE_IMPORT:
+                from peer.transfer.download.missing_files import remedy
+            shown = f"{shown}. {remedy(self.store.manifest)}"
         return (
             f"{failure_phrases.NO_PEER} sent anything for {silent_s:.1f} s: {missing}; "
             f"{self._outcome()}; {shown}"

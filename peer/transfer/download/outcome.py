@@ -42,7 +42,9 @@ class Outcome:
             case Answered():
                 self.fruitless = self.refused = not isinstance(error.error, Unavailable)
                 self.is_busy = isinstance(error.error, Busy)
-                self.has_withdrawn = isinstance(error.error, NotFound | Damaged)
+                self.has_withdrawn = not self.is_busy and isinstance(
+                    error.error, NotFound | Damaged | Unavailable
+                )
                 self.retry_s = error.error.retry_after_s or 0.0
             case NotDialled():
                 self.refused = True

@@ -320,6 +320,17 @@ class PeerTable(KnownPeers[DownloadConnection]):
             return Outlook.BUSY
         return Outlook.SOURCE if loans else Outlook.NOTHING
 
+    @property
+    def has_answers(self) -> bool:
+        """Whether some peer has said what it has, and so has each that is listed as complete. If
+        they have nothing to send, that is no fault of the network."""
+
+        def has_said(entry: Entry) -> bool:
+            return entry.has_withdrawn or _is_greeted(entry)
+
+        complete = (one for one in self if one.record.complete and not self.useless(one))
+        return any(map(has_said, self)) and all(map(has_said, complete))
+
     def _is_overdue(self, entry: Entry, now_s: float) -> bool:
         """Return whether a dialled peer should have answered by now."""
         return any(one.loan.is_overdue(self._pool.budget, now_s) for one in entry.connections)
@@ -431,9 +442,16 @@ class PeerTable(KnownPeers[DownloadConnection]):
         """Describe what went wrong with each peer, for an error message."""
         return [
             f"{entry.peer} at {entry.record.address} "
-            f"{self.useless(entry) or entry.trouble or 'sent nothing'}"
+            f"{self.useless(entry) or entry.trouble or self._why_silent(entry)}"
             for entry in self
         ]
+
+    def _why_silent(self, entry: Entry) -> str:
+        missing = self._swarm.missing()
+        lacks = (
+            _is_greeted(entry) and missing and not self._swarm.has_of(entry.peer).overlap(missing)
+        )
+        return "does not have them" if lacks else "sent nothing"
 
     def first_trouble(self) -> str:
         """Describe the failure of one peer that is not just busy. The text is empty without any."""

@@ -137,3 +137,8 @@ class ResolvedRequest(FetchRequest):
     record: FileRecord | None
     """The record of the version, or None if the trackers know no name for the content."""
     destination: Path
+
+    @property
+    def awaits_edits(self) -> bool:
+        """Whether the fetch may still move on to a version that follows an edit."""
+        return self.options.outlasts_withdrawal and not (self.record and self.record.origin)

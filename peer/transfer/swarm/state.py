@@ -54,17 +54,22 @@ class SwarmState:
         start_at: int | None = None,
         distance: int = 1,
         is_far: bool = False,
+        has_lost: bool = False,
     ) -> None:
         """Record that ``peer`` is connected and accepts requests. ``has`` is its pieces, or None
         for all. ``is_far`` says that this peer has a zone, and that ``peer`` is not in it.
 
-        A second connection can only add to its pieces.
+        A second connection only adds to its pieces, unless the peer ``has_lost`` some since.
         """
         state, self._in_zone = self._peers.get(peer), None
         if state is None:
             state = self._peers[peer] = PeerState(self._clipped(has), start_at, distance=distance)
             state.is_fetcher, state.is_far = state.has is not None, is_far
             self._far_peers += is_far
+            self._count_in(state.has)
+        elif has_lost:
+            self._count_out(state.has)
+            state.has = self._clipped(has)
             self._count_in(state.has)
         elif state.has is not None:
             before, now = state.has, self._clipped(has)
@@ -309,6 +314,11 @@ class SwarmState:
         """Return the pieces that could be requested, but that no connected peer has."""
         return self._free.overlap(self._availability.nowhere())
 
+    def first_lacking(self, run: Run) -> int | None:
+        """Return the first piece of ``run`` that is missing, and that no connected peer has."""
+        parts = self._availability.nowhere().within(run.first, run.end)
+        return next((gap[0] for part in parts for gap in self._verified.gaps(*part)), None)
+
     @property
     def banned(self) -> Mapping[str, str]:
         """The reason for each banned peer, by its name."""
@@ -348,6 +358,10 @@ class SwarmState:
     def missing(self) -> Ranges:
         """Return the wanted pieces that are not verified; empty until the manifest has arrived."""
         return self._wanted.minus(self._verified)
+
+    def awaited(self) -> Ranges:
+        """Return the missing pieces that are not withheld."""
+        return self.missing().minus(self._withheld)
 
     def availability(self, piece: int) -> int:
         """Return how many connected peers have ``piece``."""

@@ -170,7 +170,10 @@ def test_a_fixed_version_never_moves_and_its_error_names_the_newer_one(world):
     ("silent_s", "is_listed", "is_connected", "expected"),
     [
         (0.5, False, False, False),
-        (1, False, True, True),
+        (1, False, False, True),
+        (1, False, None, True),
+        (9, False, True, False),
+        (9, True, None, False),
         (2, True, False, False),
         (3, True, False, True),
         (9, True, True, False),
@@ -179,6 +182,24 @@ def test_a_fixed_version_never_moves_and_its_error_names_the_newer_one(world):
 )
 def test_a_listed_source_gets_more_time(silent_s, is_listed, is_connected, expected):
     assert moving_on.is_lost(silent_s, is_listed=is_listed, is_connected=is_connected) is expected
+
+
+@pytest.mark.parametrize(
+    ("held", "silent_s", "has_received", "stuck_at"),
+    [
+        (lambda number: number, 2, True, None),  # a first copy
+        (lambda number: number if number > 5 else 10**6, 2, True, None),  # after a large deletion
+        (lambda number: 5, 10, False, 3),  # nothing arrives for the time-out
+        (lambda number: 5, 1, True, 11),  # edits undo what arrives
+        (lambda number: 5 + number % 2, 1, True, 20),
+    ],
+)
+def test_a_fetch_moves_on_for_as_long_as_it_gains(held, silent_s, has_received, stuck_at):
+    headway, stuck = moving_on.Headway(0.0), []
+    for number in range(1, 1000):
+        headway = headway.after(held(number), silent_s, 3.0 * number, has_received=has_received)
+        stuck += [number] * headway.is_stuck(30, 3.0 * number)
+    assert next(iter(stuck), None) == stuck_at
 
 
 @pytest.mark.full

@@ -92,6 +92,15 @@ def test_a_stalled_fetch_moves_on_to_a_newer_version_and_no_other(peers):
     assert fetch.is_set()
 
 
+def test_versions_that_lack_a_file_earn_the_next_fetch_no_more_time():
+    follower = Follower()
+    for _ in range(20):
+        fetch = follower.begin()
+        follower.version, follower.now_s = follower.version + 1, follower.now_s + LOOK_S
+        fetch(Progress(0, 9, 1, 0.0, lacking="'notes'"))
+        assert fetch.is_set()
+
+
 def test_a_rollback_ends_a_fetch_at_once_and_so_does_a_correction_after_catching_up():
     follower = Follower()
     (delivered,) = follower.train(9, fetch_s=9)
