@@ -311,13 +311,14 @@ class AgentFetch:
                 raise AgentFailed(error) from error
             now_s = time.monotonic()
             if moment.bytes_done != self._bytes_done or moment.phase != "fetching":
-                self._alive_at_s = now_s
+                self._alive_at_s, self._lacking = now_s, ""
             elif moment.silent_s is not None:
                 self._alive_at_s = max(self._alive_at_s, now_s - moment.silent_s)
             self._bytes_done = moment.bytes_done
             if self._first_bytes is None:
                 self._first_bytes = moment.bytes_done if moment.phase == "fetching" else 0
-            self._lacking = moment.lacking if moment.bytes_total else ""
+            if moment.bytes_total:
+                self._lacking = moment.lacking or self._lacking  # it outlasts another dial
             if now_s - self._alive_at_s > (self._timeout_s if self._lacking else self._patience_s):
                 raise self._silence()
             report(moment)

@@ -308,9 +308,9 @@ class DownloadConnections:
                 start_at=greeting.start_at,
                 distance=connection.distance,
                 is_far=self.peers.is_far(entry),
-                has_lost=entry.has_withdrawn,
+                has_lost=entry.lacks,
             )
-            entry.has_withdrawn = False
+            entry.lacks = False
             self.peers.order.greeted(entry.peer, greeting.selection)
             for record in greeting.exchanged:
                 self.peers.learn_from_peer(record, named_locally=local)
@@ -327,6 +327,8 @@ class DownloadConnections:
         self._threads.pop(connection, None)
         self._ended_counts += _counts(connection)
         entry.bytes_received += connection.bytes_verified
+        if connection.rested and peers.has_nothing(entry):
+            entry.lacks = True
         if not any(other.greeted for other in entry.connections):
             self._task.swarm.lost(entry.peer)
             self._widenings.pop(entry.peer, None)
@@ -344,7 +346,7 @@ class DownloadConnections:
         for address in connection.places:
             peers.dials.ended(address, now_s, failed=failed, fruitless=fruitless)
         if trouble:
-            entry.is_busy, entry.has_withdrawn = outcome.is_busy, outcome.has_withdrawn
+            entry.is_busy, entry.lacks = outcome.is_busy, outcome.has_withdrawn
             entry.answered = entry.answered or outcome.is_busy
             peers.broke(entry, trouble, now_s, fruitless=fruitless)
             entry.retry_at_s = max(entry.retry_at_s, now_s + outcome.retry_s)

@@ -326,10 +326,15 @@ class PeerTable(KnownPeers[DownloadConnection]):
         they have nothing to send, that is no fault of the network."""
 
         def has_said(entry: Entry) -> bool:
-            return entry.has_withdrawn or _is_greeted(entry)
+            return entry.lacks or _is_greeted(entry)
 
         complete = (one for one in self if one.record.complete and not self.useless(one))
         return any(map(has_said, self)) and all(map(has_said, complete))
+
+    def has_nothing(self, entry: Entry) -> bool:
+        """Return whether pieces are missing, and a connected peer has none of them."""
+        missing = self._swarm.missing()
+        return bool(missing) and not self._swarm.has_of(entry.peer).overlap(missing)
 
     def _is_overdue(self, entry: Entry, now_s: float) -> bool:
         """Return whether a dialled peer should have answered by now."""
@@ -447,10 +452,7 @@ class PeerTable(KnownPeers[DownloadConnection]):
         ]
 
     def _why_silent(self, entry: Entry) -> str:
-        missing = self._swarm.missing()
-        lacks = (
-            _is_greeted(entry) and missing and not self._swarm.has_of(entry.peer).overlap(missing)
-        )
+        lacks = entry.lacks or (_is_greeted(entry) and self.has_nothing(entry))
         return "does not have them" if lacks else "sent nothing"
 
     def first_trouble(self) -> str:

@@ -72,8 +72,8 @@ class KnownPeer(Generic[Connection]):
     """Whether the peer has sent a valid hello from its present address."""
     is_busy: bool = False
     """Whether the peer had no room for this download when it last answered."""
-    has_withdrawn: bool = False
-    """Whether the peer's last answer was that it does not serve what was asked for."""
+    lacks: bool = False
+    """Whether the last connection ended because the peer does not have what is wanted."""
     named_locally: bool | None = None
     """Whether the peer that reported this one is on this machine. None means that the trackers
     reported it."""

@@ -131,6 +131,16 @@ def test_nothing_is_lost_when_a_peer_is() -> None:
     assert swarm.next("a", NOW_S) == Wait()
 
 
+def test_a_peer_that_has_lost_pieces_is_not_asked_for_them_again() -> None:
+    """Broken if an older connection makes a download ask for an edited file for ever."""
+    swarm = swarm_of(20, "a")
+    swarm.connected("a", FEW, has_lost=True)
+    assert numbers(ask_all(swarm, "a")) == list(range(4))
+    assert swarm.unavailable() == Ranges((4, 20)) and swarm.first_lacking(Run(2, 9)) == 4
+    swarm.announced("a", 4, 1)
+    assert ask(swarm, "a") == Run(4, 1)
+
+
 def test_nothing_is_lost_when_a_run_breaks_off() -> None:
     """Broken if one connection of two to a peer takes pieces with it, or those of the other."""
     swarm = swarm_of(8, "a")
