@@ -27,7 +27,7 @@ from typing import Any
 
 import msgpack
 
-from peer.content import manifest
+from peer.content import comparing, difference, editing, manifest
 from peer.content.pieces import PieceMap
 from peer.files import hash_cache
 from peer.transfer.delta import matching, outline, parts, xor_patch
@@ -297,6 +297,7 @@ def _peer_messages() -> list[bytes]:
         {"op": "request", "id": 7, "content": CONTENT, "first": 40, "count": 4},
         {"op": "have", "id": 8, "content": CONTENT, "follow": True, "address": "10.0.0.7:1"},
         {"op": "manifest", "id": 8, "content": CONTENT},
+        {"op": "manifest", "id": 8, "content": CONTENT, "bases": [[CONTENT, bytes(16)]]},
         {"op": "outline", "id": 7, "content": CONTENT, "first": 40, "count": 4},
         {"op": "delta", "id": 7, "content": CONTENT, "first": 4, "count": 1, "parts": [bytes(16)]},
         {"op": "cancel", "id": 0, "requests": [1, 2]},
@@ -458,6 +459,26 @@ def manifest_of_content(data: bytes) -> None:
         raise AssertionError("a manifest that is not canonical was accepted")
     sum(1 for _ in manifest.parents_of(entry.path for entry in found.files))
     found.pieces.pieces_of(0) if found.files else None
+
+
+@cache
+def _base() -> manifest.Manifest:
+    return manifest.decode(_manifests()[0])
+
+
+def _differences() -> list[bytes]:
+    first = _base().files[0]
+    files = [replace(first, path="x/a"), manifest.FileEntry("y", 16385, True, CONTENT + bytes(32))]
+    new = editing.edited(_base(), files, ["a"], ["f"], [manifest.Symlink("m", "y")])
+    return [comparing.difference(_base(), new)]
+
+
+@target(BadRequest, seeds=_differences)
+def difference_of_manifests(data: bytes) -> None:
+    """The difference from an older manifest that a peer sent."""
+    found = difference.applied(_base(), data, 10_000)
+    if manifest.decode(found.encode()) != found:
+        raise AssertionError("a difference has made an invalid manifest")
 
 
 # -- what lies on disk ----------------------------------------------------------------------------

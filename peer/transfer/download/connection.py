@@ -22,7 +22,7 @@ from peer.content.ranges import Ranges
 from peer.files.store import PieceFiles
 from peer.tasks import Cancel as CancelToken
 from peer.transfer.download.pool import PeerLoan, Target
-from peer.transfer.download.task import Task
+from peer.transfer.download.task import Rebuilt, Task
 from peer.transfer.protocol import messages
 from peer.transfer.protocol.connection import AddressCheck, Lost, PeerConnection, allow_all
 from peer.transfer.protocol.messages import GetManifest, Greeting, Have, ShowTicket
@@ -192,7 +192,7 @@ class BorrowedConnection:
         )
         manifest = self._manifest_request(link, task.earlier) if self._asks_manifest else b""
         zone = own.zone if own.address else ""
-        have = Have(task.content, follow=True, address=own.address, zone=zone)
+        have = Have(task.content, follow=True, address=own.address, zone=zone, runs=True)
         return manifest + self._encode(have)
 
     def greet(self) -> Greeting:
@@ -234,6 +234,8 @@ class BorrowedConnection:
     def _greeting(self, answer: messages.HaveAnswer) -> Greeting:
         if answer.complete:
             return Greeting(None, answer.start, answer.exchanged)
+        if answer.has is not None:
+            return Greeting(answer.has, None, answer.exchanged, answer.selection)
         bitmap = bytearray(answer.bitmap_bytes)
         self._receive(memoryview(bitmap))
         if self._task.store is None and len(bitmap) > EARLY_BITMAP_BYTES:
@@ -262,8 +264,8 @@ class BorrowedConnection:
             data, base = received or self._request_manifest(self._task.earlier)
             if base is None:
                 self._task.describe(data)
-            elif (manifest := self._rebuilt(base, data)) is not None:
-                self._task.describe(manifest, base)
+            elif (rebuilt := self._rebuilt(base, data)) is not None:
+                self._task.describe(rebuilt)
             else:  # the whole manifest shows whether the peer is at fault
                 self._task.describe(self._request_manifest(()).data)
         finally:
@@ -287,14 +289,14 @@ class BorrowedConnection:
         )
         return self._encode(GetManifest(content, named))
 
-    def _rebuilt(self, base: Manifest, difference: bytearray) -> Manifest | None:
+    def _rebuilt(self, base: Manifest, difference: bytearray) -> Rebuilt | None:
         """Return the manifest of the content, or None if ``difference`` does not lead to it."""
         with LATE_IMPORT:
             from peer.content.difference import applied
         with suppress(BadRequest):
             manifest = applied(base, bytes(difference), self._task.manifest_bytes_max)
             if manifest.id == self._task.content:
-                return manifest
+                return Rebuilt(manifest, base, len(difference) / len(manifest.encode()))
         return None
 
     def _receive_manifest(self, number: int, reply: messages.Result) -> _Received:

@@ -54,7 +54,7 @@ from peer.transfer.download.partial_service import PartialService
 from peer.transfer.download.peer_search import PeerSearch
 from peer.transfer.download.peer_table import Outlook, PeerTable
 from peer.transfer.download.pool import PeerPool
-from peer.transfer.download.task import IdleConnection
+from peer.transfer.download.task import IdleConnection, Rebuilt
 from peer.transfer.download.time_limits import MORE_TIME
 from peer.transfer.protocol import messages
 from peer.transfer.protocol.tls import PeerTls
@@ -249,6 +249,8 @@ class Download:
         self._scope, self._cancel = Scope(), cancel or Cancel()
         self.pool, self._owns_pool = pool or PeerPool(limits, tls), pool is None
         self._pieces_expected = trackers.pieces
+        self._changed_part = 0.0
+        """How much of the content its manifest shows to be new, once that has arrived."""
         lock = threading.RLock()
         self.changed = threading.Condition(lock)
         self.arrived = threading.Condition(lock)
@@ -506,17 +508,22 @@ class Download:
         likeliest = self._options.earlier[: messages.BASES_MAX]
         return [*{one.id: one for one in likeliest}.values()]
 
-    def describe(self, encoded: bytearray | Manifest, base: Manifest | None = None) -> None:
-        if (encoded.id if isinstance(encoded, Manifest) else content_id(encoded)) != self.content:
+    def describe(self, encoded: bytearray | Rebuilt) -> None:
+        rebuilt = encoded if isinstance(encoded, Rebuilt) else None
+        found = encoded.manifest.id if isinstance(encoded, Rebuilt) else content_id(encoded)
+        if found != self.content:
             raise BadRequest("sent a manifest that is not that of the content")
         with self.changed:
             if self._checking or self.store is not None or self._manifest_alone is not None:
                 return  # a second peer was asked because the first one was slow
             self._checking = True
+            self._changed_part = 1.0 if rebuilt is None else rebuilt.changed_part
+            self.changed.notify_all()  # further peers are dialled while the files are opened
         store = None
         try:
             # The hash is right, so every peer would send the same: errors from here on are final.
-            manifest = published = encoded if isinstance(encoded, Manifest) else decode(encoded)
+            published = encoded.manifest if isinstance(encoded, Rebuilt) else decode(encoded)
+            manifest = published
             if self._options.only_manifest:
                 self._end_with(manifest)
                 return
@@ -552,7 +559,7 @@ class Download:
                 self._checking = False
         here, deltas = store.verified, self._deltas_for(store)
         copies = Copies(self, store, self._scope) if self._source is None else None
-        if (base := base or next(iter(self.earlier), None)) is not None:
+        if (base := rebuilt.base if rebuilt else next(iter(self.earlier), None)) is not None:
             self._service.succeeds(store, base)
         # Before any connection gains a piece, which this call would forget.
         self._service.add(store, store.served, self._knows)
@@ -731,6 +738,10 @@ class Download:
         is_demand, store = isinstance(self._source, Demand), self.store
         if store is None:
             is_partial = is_demand or self._options.only_manifest or self._options.include
+            if self._options.update and self.earlier and not is_partial:
+                # Most updates lack little, and need neither further peers nor an announcement.
+                new = self._pieces_expected * self._changed_part
+                return new if new > PIECES_PER_PEER else float(not self._checking)
             return 1.0 if is_partial else max(self._pieces_expected, 1.0)
         if self._source is not None and not is_demand:
             # Any peer may have read any piece at the origin, and must learn of this one's pieces.

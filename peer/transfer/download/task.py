@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 from peer.content.manifest import Manifest
 from peer.content.pieces import Run
@@ -19,6 +19,15 @@ from tracker_raft.protocol.commands import PeerRecord
 
 if TYPE_CHECKING:
     from peer.transfer.delta.receiving import DeltaReceiver
+
+
+class Rebuilt(NamedTuple):
+    """A manifest that has arrived as its difference from ``base``."""
+
+    manifest: Manifest
+    base: Manifest
+    changed_part: float
+    """The size of the difference, as a part of the manifest's size."""
 
 
 class IdleConnection(Protocol):
@@ -110,6 +119,6 @@ class Task(Protocol):
     def fail(self, error: P2PError) -> None:
         """End the download with this error."""
 
-    def describe(self, encoded: bytearray | Manifest, base: Manifest | None = None) -> None:
-        """Give the download its manifest, and the ``base`` of its difference if it came as one.
-        Raises :class:`BadRequest` if it does not match the content id."""
+    def describe(self, encoded: bytearray | Rebuilt) -> None:
+        """Give the download its manifest. Raises :class:`BadRequest` if that does not match the
+        content id."""

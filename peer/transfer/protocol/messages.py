@@ -63,6 +63,10 @@ ERROR_CHARS_MAX = 300
 MANIFEST_BYTES_MAX = ManifestLimits().manifest_bytes_max
 PIECES_MAX = MANIFEST_BYTES_MAX // HASH_BYTES
 """A content has no more pieces than a manifest has room for hashes."""
+HAS_RUNS_MAX = 1000
+"""The most runs that a reply lists in place of a bitmap. They fit into a frame."""
+RUN_ENCODED_BYTES = 11
+"""The most bytes that one of them takes."""
 BASES_MAX = 4
 """The most older manifests that one request names."""
 BASE_BYTES_MIN = 1024
@@ -138,7 +142,8 @@ def proof(secret: bytes, content: bytes, key: str) -> bytes:
 class Have(Operation):
     """Asks which pieces the peer has. Reply: ``{"complete": true, "start": piece}``, or
     ``{"complete": false, "bytes": n}`` followed by a bitmap of n bytes, highest bit first. (The
-    bitmap of a million pieces does not fit into a frame.)
+    bitmap of a million pieces does not fit into a frame.) With ``runs``, the reply may have
+    ``"has": [[first, count], ...]`` instead of the bitmap, if that is shorter.
 
     ``start`` proposes where to begin. With ``follow`` the peer announces new pieces from then on,
     between any two replies (:func:`encode_new_pieces`).
@@ -157,10 +162,12 @@ class Have(Operation):
     address: str = ""
     zone: str = ""
     """The zone of the requesting peer, such as its rack."""
+    runs: bool = False
 
     def __post_init__(self) -> None:
         check_content("content", self.content)
         check_bool("follow", self.follow)
+        check_bool("runs", self.runs)
         check_text("zone", self.zone, LABEL_BYTES_MAX)
         if check_text("address", self.address, ADDRESS_BYTES_MAX):
             Address.parse(self.address)
@@ -350,14 +357,18 @@ def parse_new_pieces(message: Mapping[str, Any], content: bytes) -> list[Run] | 
     found = message["news"]
     if message.get("content") != content:
         raise BadRequest("announced pieces of a content that was not requested")
+    return _parse_runs(found, PIECES_MAX)
+
+
+def _parse_runs(found: object, pieces_max: int) -> list[Run]:
     if not isinstance(found, list | tuple) or not found:
         raise BadRequest("sent an announcement without a piece")
     runs = []
     for pair in found:
         if not isinstance(pair, list | tuple) or len(pair) != 2:
             raise BadRequest(f"announced {pair!a:.80}, expected first piece and count")
-        first = check_int("first", pair[0], 0, PIECES_MAX)
-        runs.append(Run(first, check_int("count", pair[1], 1, PIECES_MAX - first)))
+        first = check_int("first", pair[0], 0, pieces_max)
+        runs.append(Run(first, check_int("count", pair[1], 1, pieces_max - first)))
     return runs
 
 
@@ -433,10 +444,20 @@ class HaveAnswer(NamedTuple):
     """The size of the piece bitmap that follows the reply, if the peer lacks some pieces."""
     exchanged: list[PeerRecord]
     selection: str = ""
+    has: Ranges | None = None
+    """The pieces that the peer has, if the reply lists them in place of a bitmap."""
 
 
 def bitmap_bytes(pieces: int) -> int:
     return (pieces + 7) // 8
+
+
+def encode_has(here: Ranges, pieces: int) -> list[list[int]] | None:
+    """Encode the pieces ``here`` for the reply to :class:`Have`. Return None if the bitmap of
+    ``pieces`` pieces may be shorter."""
+    if len(here) > HAS_RUNS_MAX or (len(here) + 1) * RUN_ENCODED_BYTES >= bitmap_bytes(pieces):
+        return None
+    return [[start, end - start] for start, end in here]
 
 
 def parse_have(result: Result, pieces_max: int) -> HaveAnswer:
@@ -450,7 +471,10 @@ def parse_have(result: Result, pieces_max: int) -> HaveAnswer:
         return HaveAnswer(True, start, 0, exchanged)
     size = check_int("bytes", result.get("bytes"), 0, bitmap_bytes(pieces_max))
     selection = check_text("selection", result.get("selection", ""), LABEL_BYTES_MAX)
-    return HaveAnswer(False, None, size, exchanged, selection)
+    if size or "has" not in result:
+        return HaveAnswer(False, None, size, exchanged, selection)
+    has = Ranges(*((run.first, run.end) for run in _parse_runs(result["has"], pieces_max)))
+    return HaveAnswer(False, None, 0, exchanged, selection, has)
 
 
 class Greeting(NamedTuple):

@@ -444,7 +444,13 @@ class UploadConnection:
             result.update(complete=True, start=start)
             self._reply(number, result)
             return
-        bitmap = here.to_bitmap(announcements.find(content).manifest.pieces.count) if here else b""
+        bitmap = b""
+        if here:
+            pieces = announcements.find(content).manifest.pieces.count
+            if have.runs and (runs := messages.encode_has(here, pieces)):
+                result["has"] = runs
+            else:
+                bitmap = here.to_bitmap(pieces)
         result.update(complete=False, bytes=len(bitmap))
         if selection := announcements.selection(content):
             result["selection"] = selection

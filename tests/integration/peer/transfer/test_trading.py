@@ -714,5 +714,6 @@ def test_a_hello_says_what_is_understood(world: World) -> None:
             "delta",
             "xor",
             "release",
+            "difference",
             "long",
         }

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import random
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -9,13 +10,14 @@ import pytest
 from certified_client import CertifiedPeers
 from peer_world import small_pieces
 
-from peer import Peer
+from peer import Download, Peer
 from peer.content.manifest import Manifest
 from peer.transfer.download import connection
 from peer.transfer.download.downloader import DownloadOptions
 from peer.transfer.download.request import FetchRequest
 from peer.transfer.protocol.channel import Channel
 from peer.transfer.protocol.messages import GetManifest
+from peer.transfer.swarm.need import PIECES_PER_PEER
 from peer.transfer.upload import connection as upload
 from peer.transfer.upload.history import ManifestHistory
 
@@ -147,6 +149,31 @@ def test_after_a_wrong_difference_the_whole_comes(
     lab.publish("other")
     lab.fetch(bob, first)
     assert [(bases, size > WHOLE_BYTES) for bases, size in answers[1:]] == [(1, False), (0, True)]
+
+
+@pytest.mark.parametrize(("changed", "is_small"), [(1, True), (FILES, False)])
+def test_an_update_takes_the_peers_that_its_change_needs(
+    lab: Lab, bob: Peer, changed: int, is_small: bool
+) -> None:
+    def publish(seed: int, files: int) -> None:
+        for number in range(files):
+            data = random.Random(f"{seed} {number}").randbytes(128 * 1024)
+            (lab.top / "folder" / f"file{number}").write_bytes(data)
+        lab.publish("")
+
+    publish(1, FILES)
+    first = lab.fetch(bob)
+    publish(2, changed)
+    started: list[Download] = []
+    needed: list[float] = []
+    options = DownloadOptions(
+        update=True,
+        earlier=(first,),
+        on_manifest=lambda _: needed.append(started[0]._pieces_needed()),
+    )
+    bob._fetcher.fetch(FetchRequest("folder", options, lab.top / "copy1", on_start=started.append))
+    assert (needed[0] <= PIECES_PER_PEER) is is_small
+    assert started[0]._connections.need.is_small or not is_small
 
 
 def test_a_request_without_bases_is_that_of_earlier_releases() -> None:

@@ -58,7 +58,9 @@ def test_no_field_of_a_request_ends_more_than_its_connection(
     assert BOUNDARY.counts == before, "it was an exception that nobody meant"
 
 
-@pytest.mark.parametrize("field", ["complete", "start", "bytes", "others", "protocol", "features"])
+@pytest.mark.parametrize(
+    "field", ["complete", "start", "bytes", "has", "others", "protocol", "features"]
+)
 def test_no_field_of_an_answer_is_an_exception(field: str) -> None:
     """Broken if a malicious seeder ends a download by the type of a field."""
     for value in HOSTILE[:-1]:
