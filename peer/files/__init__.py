@@ -39,7 +39,8 @@ These modules share:
    meant.
 2. :mod:`.scan` makes the manifest, and :mod:`.hash_cache` keeps the hashes for the next scan.
    :mod:`.changes` finds out later whether the path still matches.
-3. :mod:`.shared_files` reads pieces for other peers.
+3. :mod:`.shared_files` reads pieces for other peers. :mod:`.changing_files` does so while people
+   edit the files, and asks :mod:`.exclusions` whether an ignore file has changed.
 
 Both use :mod:`.open_files` to cache descriptors, :mod:`.holes` for sparse files, :mod:`.mounts` for
 the properties of a file system, and :mod:`.removal` to delete trees. :mod:`.failpoints` lets tests

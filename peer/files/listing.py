@@ -21,7 +21,7 @@ import stat
 import sys
 from collections.abc import Iterator
 from dataclasses import field
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 from peer.content.manifest import LIMITS, Kind, Symlink, check_path, check_target
 from peer.files import mistakes
@@ -93,6 +93,9 @@ class ListedFile(NamedTuple):  # faster to create than a dataclass; there may be
     source: SourceFile
     executable: bool
     stamps: bytes
+    inode: int = 0
+    names: int = 1
+    """The number of its hard links."""
 
 
 @dataclass(slots=True)
@@ -110,6 +113,8 @@ class Listing:
     links: list[Symlink] = field(default_factory=list)
     entered: list[str] = field(default_factory=list)
     """The directories that were read, by their paths on this machine."""
+    rules: dict[str, bytes] = field(default_factory=dict)
+    """The stamps of each ignore file that was applied, by the path of its directory."""
     left_out: int = 0
     """The number of entries that are not selected. A directory counts once."""
     incomplete: list[str] = field(default_factory=list)
@@ -185,89 +190,139 @@ def walk(path: str | os.PathLike[str], follow_links: bool, selection: Selection 
     top = absolute(path)  # it is read again later, when the working directory may be another one
     found = Listing(top, follow_links, selection)
     try:
-        status = os.stat(top)
-        if stat.S_ISREG(status.st_mode):
-            found.kind, found.files[""] = Kind.FILE, _file(top, status, linked=True)
-        elif stat.S_ISDIR(status.st_mode):
-            stack = [_Directory("", top, frozenset({(status.st_dev, status.st_ino)}), ())]
+        first = listed_top(top)
+        if isinstance(first, Directory):
+            stack = [first]
             while stack:
                 stack += _read(found, stack.pop())
         else:
-            raise BadRequest(
-                f"{top} is {type_name(status.st_mode)}; it cannot be shared. Name a file or a "
-                f"directory"
-            )
+            found.kind, found.files[""] = Kind.FILE, first
     except OSError as error:
-        is_missing = isinstance(error, FileNotFoundError) and error.filename == top
-        kind = NoSuchPath if is_missing else LocalError
-        raise kind(f"cannot read {error.filename or top}: {error.strerror}") from error
+        raise unreadable(top, error) from error
     found.directories.sort(key=str.encode)
     found.links.sort(key=lambda link: link.path.encode())
     return found
 
 
-class _Directory(NamedTuple):
+class Directory(NamedTuple):
+    """A directory to read, by its paths in the tree and on this machine."""
+
     inside: str
     place: str
     above: frozenset[tuple[int, int]]
+    """The device and inode of this directory and of those above it."""
     ignore_files: tuple[IgnoreFile, ...]
     """The ``.p2pignore`` files that apply to this directory, the nearest first."""
 
 
-def _read(found: Listing, directory: _Directory) -> Iterator[_Directory]:
+class DirEntry(Protocol):
+    """What a listing needs of an :class:`os.DirEntry`."""
+
+    @property
+    def name(self) -> str: ...
+    @property
+    def path(self) -> str: ...
+    def is_symlink(self) -> bool: ...
+    def is_dir(self) -> bool: ...
+    def stat(self) -> os.stat_result: ...
+
+
+def unreadable(top: str, error: OSError) -> LocalError:
+    is_missing = isinstance(error, FileNotFoundError) and error.filename == top
+    kind = NoSuchPath if is_missing else LocalError
+    return kind(f"cannot read {error.filename or top}: {error.strerror}")
+
+
+def too_many(top: str) -> TooLarge:
+    return TooLarge(
+        f"{top} has more than {LIMITS.entries_max} entries; not shared. Leave some out with "
+        f"--exclude, or pack them into an archive"
+    )
+
+
+def listed_top(top: str) -> ListedFile | Directory:
+    """Return what the shared path is. Raises :class:`BadRequest` and :class:`OSError`."""
+    status = os.stat(top)
+    if stat.S_ISREG(status.st_mode):
+        return _file(top, status, linked=True)
+    if stat.S_ISDIR(status.st_mode):
+        return Directory("", top, frozenset({(status.st_dev, status.st_ino)}), ())
+    raise BadRequest(
+        f"{top} is {type_name(status.st_mode)}; it cannot be shared. Name a file or a directory"
+    )
+
+
+def _read(found: Listing, directory: Directory) -> Iterator[Directory]:
     """Add the entries of one directory to ``found``, and yield its subdirectories."""
-    inside, place, above, ignore_files = directory
-    top, follow_links, selection = found.top, found.follow_links, found.selection
-    if selection is not None and os.path.lexists(f"{place}/{IGNORE_FILE}"):
-        with LATE_IMPORT:
-            from peer.files.ignore_file import IgnoreFile  # few directories need its library
-        ignore_files = (IgnoreFile(f"{place}/{IGNORE_FILE}", inside), *ignore_files)
-    filters = selection if selection and (ignore_files or selection.has_patterns) else None
-    empty = True
-    found.entered.append(place)
-    with os.scandir(place) as entries:
+    directory, empty = entered(found, directory), True
+    inside, selection = directory.inside, found.selection
+    prefix = f"{inside}/" if inside else ""
+    with os.scandir(directory.place) as entries:
         for entry in entries:
-            if entry.name in mistakes.SIGNS:
-                found.suspects.add(mistakes.suspect(inside, entry.name))
-            if filters and not _is_selected(inside, entry, filters, ignore_files, follow_links):
-                found.left_out += 1
-                continue
-            if is_left_by_fetch(entry.path, entry.name):
-                found.incomplete.append(entry.path)
+            if (one := listed(found, directory, entry)) is None:
                 continue
             empty = False
-            path = _inside(inside, entry)
             if found.count() >= LIMITS.entries_max:
-                raise TooLarge(
-                    f"{top} has more than {LIMITS.entries_max} entries; not shared. Leave some out "
-                    f"with --exclude, or pack them into an archive"
-                )
-            if entry.is_symlink() and not follow_links:
-                found.links.append(_link(top, path, entry.path))
-                continue
-            status = _follow(top, path, entry.path) if entry.is_symlink() else entry.stat()
-            if stat.S_ISDIR(status.st_mode):
-                identity = (status.st_dev, status.st_ino)
-                if identity in above:
-                    raise BadRequest(
-                        f"{entry.path} leads back to a directory above it{_cure_above(top, path)}"
-                    )
-                yield _Directory(path, entry.path, above | {identity}, ignore_files)
-            elif stat.S_ISREG(status.st_mode):
-                linked = follow_links and entry.is_symlink()
-                found.files[path] = _file(entry.path, status, linked=linked)
+                raise too_many(found.top)
+            if isinstance(one, ListedFile):
+                found.files[prefix + entry.name] = one
+            elif isinstance(one, Symlink):
+                found.links.append(one)
             else:
-                raise BadRequest(
-                    f"{entry.path} is {type_name(status.st_mode)}; it cannot be shared"
-                    f"{_cure_above(top, path)}"
-                )
+                yield one
     if empty and inside and (selection is None or selection.takes(inside)):
         found.directories.append(inside)
 
 
+def entered(found: Listing, directory: Directory) -> Directory:
+    """Return ``directory`` with its own ignore file. Raises as :class:`IgnoreFile`."""
+    inside, place, _, ignore_files = directory
+    found.entered.append(place)
+    if found.selection is None or not os.path.lexists(f"{place}/{IGNORE_FILE}"):
+        return directory
+    with LATE_IMPORT:
+        from peer.files.ignore_file import IgnoreFile  # few directories need its library
+    found.rules[inside] = rules_at(place) or b""  # first, so that they are never too new
+    own = IgnoreFile(f"{place}/{IGNORE_FILE}", inside)
+    return directory._replace(ignore_files=(own, *ignore_files))
+
+
+def listed(
+    found: Listing, directory: Directory, entry: DirEntry
+) -> ListedFile | Symlink | Directory | None:
+    """Return what an entry of an :func:`entered` directory is, or None if it is left out. Raises
+    the errors of :func:`walk`, and :class:`OSError`."""
+    inside, _, above, ignore_files = directory
+    top, follow_links, selection = found.top, found.follow_links, found.selection
+    if entry.name in mistakes.SIGNS:
+        found.suspects.add(mistakes.suspect(inside, entry.name))
+    filters = selection if selection and (ignore_files or selection.has_patterns) else None
+    if filters and not _is_selected(inside, entry, filters, ignore_files, follow_links):
+        found.left_out += 1
+        return None
+    if is_left_by_fetch(entry.path, entry.name):
+        found.incomplete.append(entry.path)
+        return None
+    path, is_link = _inside(inside, entry), entry.is_symlink()
+    if is_link and not follow_links:
+        return _link(top, path, entry.path)
+    status = _follow(top, path, entry.path) if is_link else entry.stat()
+    if stat.S_ISREG(status.st_mode):
+        return _file(entry.path, status, linked=is_link)
+    if not stat.S_ISDIR(status.st_mode):
+        raise BadRequest(
+            f"{entry.path} is {type_name(status.st_mode)}; it cannot be shared"
+            f"{_cure_above(top, path)}"
+        )
+    identity = (status.st_dev, status.st_ino)
+    if identity in above:
+        raise BadRequest(f"{entry.path} leads back to a directory above it{_cure_above(top, path)}")
+    return Directory(path, entry.path, above | {identity}, ignore_files)
+
+
 def _is_selected(
     parent: str,
-    entry: os.DirEntry[str],
+    entry: DirEntry,
     selection: Selection,
     ignore_files: tuple[IgnoreFile, ...],
     follow_links: bool,
@@ -284,7 +339,7 @@ def _is_selected(
     return True
 
 
-def _inside(parent: str, entry: os.DirEntry[str]) -> str:
+def _inside(parent: str, entry: DirEntry) -> str:
     name = entry.name
     path = f"{parent}/{name}" if parent else name
     if len(path) <= LIMITS.segment_bytes_max and path.isascii():
@@ -309,7 +364,9 @@ def _file(path: str, status: os.stat_result, *, linked: bool) -> ListedFile:
     # Sizes on a disk are reliable; a virtual file system such as /proc may not know them.
     if not status.st_size and not os.major(status.st_dev):
         check_empty(source)
-    return ListedFile(source, bool(status.st_mode & stat.S_IXUSR), stamps)
+    return ListedFile(
+        source, bool(status.st_mode & stat.S_IXUSR), stamps, status.st_ino, status.st_nlink
+    )
 
 
 def _link(top: str, path: str, place: str) -> Symlink:
@@ -339,6 +396,14 @@ def _follow(top: str, path: str, place: str) -> os.stat_result:
         raise LocalError(
             f"symlink {place} cannot be followed: {error.strerror}{_cure_above(top, path)}"
         ) from error
+
+
+def rules_at(directory: str) -> bytes | None:
+    """Return the stamps of the ignore file in ``directory``, or None if it has none."""
+    try:
+        return stamps_of(os.stat(f"{directory}/{IGNORE_FILE}"))
+    except OSError:
+        return None
 
 
 def absolute(path: str | os.PathLike[str]) -> str:

@@ -102,7 +102,11 @@ class _Untimed(SourceFile):
 
 
 def hashed(
-    listing: Listing, rehash: bool, progress: HashProgress | None, piece_bytes: int | None = None
+    listing: Listing,
+    rehash: bool,
+    progress: HashProgress | None,
+    piece_bytes: int | None = None,
+    known: KnownHashes | None = None,
 ) -> Scanned:
     """Hash the listed files, with the user's hash cache. The arguments and errors are those of
     :func:`scan`. Cancelling the calling task ends the hashing with a :class:`LocalError`."""
@@ -114,7 +118,8 @@ def hashed(
         if cancel is not None and cancel.is_set():
             raise LocalError("the call was cancelled while it hashed; nothing was published")
 
-    return _manifest_of(listing, piece_bytes, report, None, hash_cache.from_environment(), rehash)
+    cache = hash_cache.from_environment()
+    return _manifest_of(listing, piece_bytes, report, None, cache, rehash, known)
 
 
 def _manifest_of(

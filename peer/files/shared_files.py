@@ -13,6 +13,7 @@ from typing import Protocol
 
 from peer.content.manifest import Manifest, content_id
 from peer.content.pieces import Span
+from peer.content.ranges import Ranges
 from peer.files.hash_cache import stamps_of
 from peer.files.open_files import OpenFiles, fill
 from peer.files.scan import Scanned, SourceFile
@@ -211,6 +212,30 @@ class SharedFiles:
 
     def __repr__(self) -> str:
         return f"<SharedFiles {self.id.hex()[:8]} {self.manifest}>"
+
+
+class LosingFiles(SharedFiles, ABC):
+    """The base of a content that goes on without the pieces whose bytes have changed. Its owner
+    follows the files, so the file monitor does not. Only :meth:`read` gives bytes to send."""
+
+    @property
+    @abstractmethod
+    def here(self) -> Ranges:
+        """The pieces that are not known to be lost."""
+
+    @property
+    @abstractmethod
+    def has_vanished(self) -> bool:
+        """Whether the content has files, and none of them is left."""
+
+    @abstractmethod
+    def require(self, spans: Sequence[Span], *, reads_first: bool = False) -> None:
+        """Raise :class:`Unavailable` unless these consecutive pieces may be sent. ``reads_first``
+        says that the caller reads them all before it sends any."""
+
+    @abstractmethod
+    def verify(self, spans: Sequence[Span]) -> None:
+        """Hash these pieces, and lose the wrong ones."""
 
 
 class MovingFiles(SharedFiles):

@@ -12,6 +12,7 @@
 * :mod:`runner`: threads and the clock. The simulation hands in a virtual pair.
 * :mod:`path_watch`: :class:`PathWatch` wakes a loop when paths change. :mod:`path_routes` finds
   what to watch for a path, and :mod:`path_events` has the one thread that waits for the kernel.
+* :mod:`directory_watch`: reports the changed entries of a whole tree.
 * :mod:`parallel`: hashing on several cores.
 * :mod:`jobs`: :class:`Jobs`, work that several callers share.
 * :mod:`pool`: :class:`Pool`, threads for many short pieces of work.

@@ -29,6 +29,8 @@ EVENTS_MAX: Final = 20_000
 MOUNTS: Final = "/proc/self/mountinfo"
 _ENDS_WATCH: Final = inotify.IGNORED | inotify.UNMOUNT
 _ENDS_WRITING: Final = inotify.CLOSE_WRITE | inotify.DELETE | inotify.MOVED_FROM | inotify.MOVED_TO
+_KINDS: Final = 0xFFFF
+"""The bits of a mask that say what has happened."""
 OVERFLOWED: Final = object()
 """Each listener receives this, beside None, if the kernel has dropped events."""
 
@@ -42,17 +44,19 @@ class Interest(NamedTuple):
     and every entry."""
     key: Hashable
     """The value that the listener receives. None means that anything may have changed."""
-    hears_writes: bool = False
-    """Whether the listener also receives a :class:`Write` for each entry that was written."""
+    hears_entries: bool = False
+    """Whether the listener also receives :class:`News` of each entry that has changed."""
 
 
-class Write(NamedTuple):
-    """The last news of an entry in the directory of the interest ``key``."""
+class News(NamedTuple):
+    """What has happened to an entry in the directory of the interest ``key``."""
 
     key: Hashable
     name: bytes
-    is_open: bool
-    """False if it was closed, removed or replaced after the last write."""
+    """Empty means the watched inode itself."""
+    is_open: bool | None
+    """Whether it was written last, and not closed, removed or replaced. None means no news."""
+    only_attributes: bool
 
 
 Listener = Callable[[set[Hashable]], object]
@@ -104,15 +108,27 @@ class PathEvents:
         with self._lock:
             watches = self._watches.pop(listener, set())
             for watch in watches:
-                interests = self._interests[watch]
                 if watch in kept:
-                    interests[listener] = kept[watch]
+                    self._interests[watch][listener] = kept[watch]
                     self._watches.setdefault(listener, set()).add(watch)
-                    continue
-                del interests[listener]
-                if not interests:
-                    del self._interests[watch]
-                    self.queue.remove(watch)
+                else:
+                    self._end(listener, watch)
+
+    def drop(self, listener: Listener, watch: int, interest: Interest) -> None:
+        """Undo one :meth:`add`."""
+        with self._lock:
+            interests = self._interests.get(watch, {})
+            if listener in interests:
+                interests[listener].discard(interest)
+                if not interests[listener]:
+                    self._watches[listener].discard(watch)
+                    self._end(listener, watch)
+
+    def _end(self, listener: Listener, watch: int) -> None:
+        del self._interests[watch][listener]
+        if not self._interests[watch]:
+            del self._interests[watch]
+            self.queue.remove(watch)
 
     def close(self) -> None:
         self._button.shutdown(socket.SHUT_WR)
@@ -150,8 +166,8 @@ class PathEvents:
             has_overflowed = any(mask & inotify.OVERFLOW for _, mask, _ in events)
             may_have_missed = has_remounted or is_cut or has_overflowed
             met = self._all_changed() if may_have_missed else self._met(events)
-            for listener, write in self._writes(events):
-                met.setdefault(listener, set()).add(write)
+            for listener, news in self._news(events):
+                met.setdefault(listener, set()).add(news)
             if has_overflowed:
                 for keys in met.values():
                     keys.add(OVERFLOWED)
@@ -166,18 +182,21 @@ class PathEvents:
                         met.setdefault(listener, set()).add(one.key)
         return met
 
-    def _writes(self, events: list[tuple[int, int, bytes]]) -> Iterator[tuple[Listener, Write]]:
-        last: dict[tuple[int, bytes], bool] = {}
+    def _news(self, events: list[tuple[int, int, bytes]]) -> Iterator[tuple[Listener, News]]:
+        last: dict[tuple[int, bytes], tuple[bool | None, bool]] = {}
         for watch, mask, name in events:
             if mask & inotify.OVERFLOW:
                 last.clear()
-            elif mask & (inotify.MODIFY | _ENDS_WRITING):
-                last[watch, name] = bool(mask & inotify.MODIFY)
-        for (watch, name), is_open in last.items():
+                continue
+            is_open, only_attributes = last.get((watch, name), (None, True))
+            if mask & (inotify.MODIFY | _ENDS_WRITING):
+                is_open = bool(mask & inotify.MODIFY)
+            last[watch, name] = is_open, only_attributes and mask & _KINDS == inotify.ATTRIB
+        for (watch, name), state in last.items():
             for listener, interests in self._interests.get(watch, {}).items():
                 for one in interests:
-                    if one.hears_writes:
-                        yield listener, Write(one.key, name, is_open)
+                    if one.hears_entries:
+                        yield listener, News(one.key, name, *state)
 
 
 _lock = threading.RLock()

@@ -22,7 +22,7 @@ _GOES: Final = inotify.MOVE_SELF | inotify.DELETE_SELF
 _UNLINKED: Final = _GOES | inotify.ATTRIB
 """A file that is open or has another name only loses a link, which is a change of attributes."""
 _COMES: Final = inotify.CREATE | inotify.MOVED_TO
-_ANY_CHANGE: Final = (
+ANY_CHANGE: Final = (
     _UNLINKED | _COMES | inotify.DELETE | inotify.MOVED_FROM | inotify.MODIFY | inotify.CLOSE_WRITE
 )
 
@@ -48,12 +48,7 @@ class Routes:
             if is_directory:
                 self._watch_removal(real, key)
             if inside:
-                self._add(real, Interest(_ANY_CHANGE, None, key))
-
-    def watch_directory(self, path: bytes, key: Hashable) -> None:
-        """Report ``key`` and the writes when the directory at ``path`` or an entry of it changes.
-        This watches nothing on the way, and accepts any file system."""
-        self._add(path + b"/", Interest(_ANY_CHANGE, None, key, hears_writes=True))  # follows links
+                self._add(real, Interest(ANY_CHANGE, None, key))
 
     def _resolve(self, path: bytes, key: Hashable, links: int) -> tuple[bytes, bool] | None:
         """Return the real path and whether it is a directory, or None if it is missing."""

@@ -25,8 +25,7 @@ Rules
   :data:`SAFETY_S`.
 * Reads cause no event, but this process's own writes do. So a step with nothing to do must write
   nothing to what it covers, and must not open it for writing.
-* A caller that walks a tree anyway may use :meth:`PathWatch.cover_directories` instead. That
-  promises less, but also works on NFS and FUSE, and knows which files are still being written.
+* A caller that keeps the listing of a tree uses :mod:`peer.tasks.directory_watch` instead.
 
 All watches of a process share one descriptor and one thread (:mod:`peer.tasks.path_events`).
 """
@@ -36,12 +35,12 @@ from __future__ import annotations
 import math
 import os
 import threading
-from collections.abc import Callable, Collection, Hashable, Iterable
+from collections.abc import Callable, Hashable, Iterable
 from pathlib import Path
 from typing import Final, Self
 
 from peer.tasks import path_events
-from peer.tasks.path_events import OVERFLOWED, PathEvents, Write
+from peer.tasks.path_events import PathEvents
 from peer.tasks.path_routes import Routes
 from tracker_raft.support.system import real_time as time
 
@@ -62,9 +61,6 @@ class PathWatch:
         self._renew_at_s = -math.inf
         self._has_heard = self._sees = self._is_closed = False
         self._changed: set[Hashable] = set()
-        self._new_writes: set[str] = set()
-        self._told_writes: set[str] = set()
-        """The open files that :meth:`being_written` has returned already."""
         self._lock = threading.RLock()
 
     @property
@@ -98,39 +94,6 @@ class PathWatch:
             changed, self._changed = self._changed, set()
         paths, places = self._covered or ((), ())
         return {one for one in (*paths, *places) if one in changed or None in changed}
-
-    def cover_directories(self, directories: Collection[str]) -> bool:
-        """Watch the entries of these directories and nothing else, and return whether the system
-        watches them all. This raises nothing.
-
-        Unlike :meth:`cover`, it takes one watch for each, and follows the inode. So it misses a
-        replaced directory above, and what other machines write to a network volume. The caller must
-        look now and then, and call this again each time.
-        """
-        self._forget_parent()
-        self._covered, self._sees = None, False
-        if (events := self._join(directories)) is None:
-            return False
-        routes, watches_all = Routes(events, self._hear), True
-        for path in directories:
-            try:
-                routes.watch_directory(os.fsencode(path), path)
-            except OSError:
-                watches_all = False
-        events.keep(self._hear, routes.added)
-        return watches_all
-
-    def being_written(self) -> set[str]:
-        """Return the files in those directories that were written to, and not closed since."""
-        with self._lock:
-            self._told_writes |= self._new_writes
-            self._new_writes.clear()
-            return self._told_writes.copy()
-
-    def forget_writes(self) -> None:
-        """Forget the files that :meth:`being_written` has returned, but no write since then."""
-        with self._lock:
-            self._told_writes.clear()
 
     def close(self) -> None:
         """Stop watching. The watch is blind from now on. A second call does nothing."""
@@ -166,24 +129,9 @@ class PathWatch:
 
     def _hear(self, keys: set[Hashable]) -> None:
         with self._lock:
-            if OVERFLOWED in keys:
-                self._new_writes.clear()
-                self._told_writes.clear()
-            for key in keys:
-                if isinstance(key, Write):
-                    self._note(key)
-                else:
-                    self._changed.add(key)
+            self._changed |= keys
             self._has_heard = True
         self._wake()
-
-    def _note(self, write: Write) -> None:
-        path = f"{str(write.key).rstrip('/')}/{os.fsdecode(write.name)}"
-        if write.is_open:
-            self._new_writes.add(path)
-        else:
-            self._new_writes.discard(path)
-            self._told_writes.discard(path)
 
     def __enter__(self) -> Self:
         return self

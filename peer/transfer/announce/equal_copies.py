@@ -7,7 +7,7 @@ from contextlib import AbstractContextManager, suppress
 
 from peer.content.pieces import Span
 from peer.files.scan import SourceFile
-from peer.files.shared_files import Content, SharedFiles
+from peer.files.shared_files import Content, LosingFiles, SharedFiles
 from tracker_raft.errors import Busy, Damaged
 
 
@@ -54,6 +54,10 @@ class EqualCopies(SharedFiles):
 
 
 def combined(held: Sequence[Content]) -> Content:
-    """Combine equal copies of a content into one object to serve, which prefers the last copy."""
-    copies = [one for one in reversed(held) if isinstance(one, SharedFiles)]
-    return EqualCopies(copies) if len(copies) > 1 else held[-1]
+    """Combine equal copies of a content into one object to serve, which prefers the last copy.
+    Copies that lose pieces count only if there is no other, and then the fullest does."""
+    losing = [one for one in reversed(held) if isinstance(one, LosingFiles)]
+    if not (whole := [one for one in held if not isinstance(one, LosingFiles)]):
+        return max(losing, key=lambda one: (one.here.count, not one.has_vanished))
+    copies = [one for one in reversed(whole) if isinstance(one, SharedFiles)]
+    return EqualCopies(copies) if len(copies) > 1 else whole[-1]

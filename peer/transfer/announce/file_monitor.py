@@ -9,7 +9,7 @@ pieces sent to it last are read and hashed again.
 
 Each pass checks all files of small contents, and of those that the system cannot watch. Of the
 others it checks the files that the system or a request has reported, and a few more in turn,
-because the system misses some writes.
+because the system misses some writes. A watched share follows its own files.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from typing import Protocol, runtime_checkable
 
 from peer.content.manifest import Manifest
 from peer.content.pieces import Run, Span
-from peer.files.shared_files import MovingFiles, SharedFiles
+from peer.files.shared_files import LosingFiles, MovingFiles, SharedFiles
 from peer.support.boundary import BOUNDARY
 from peer.tasks import Scope
 from peer.transfer.announce.file_events import FileEvents
@@ -133,7 +133,7 @@ class FileMonitor:
         shared = [one for one in [*self._contents.values()] if isinstance(one, SharedFiles)]
         large, files = set[SharedFiles](), 0
         for content in sorted(shared, key=lambda one: len(one.manifest.files)):
-            if not isinstance(content, MovingFiles):
+            if not isinstance(content, MovingFiles | LosingFiles):
                 files += len(content.manifest.files)
                 if files > self._idle_files:
                     large.add(content)
@@ -142,7 +142,7 @@ class FileMonitor:
     def _files(self, *, are_watched: bool) -> Iterator[tuple[MonitoredContent, int]]:
         for key in list(self._contents):
             content = self._contents.get(key)
-            if content is None or isinstance(content, MovingFiles):
+            if content is None or isinstance(content, MovingFiles | LosingFiles):
                 continue
             if (content in self._events) == are_watched:
                 for file in range(len(content.manifest.files)):
@@ -160,6 +160,9 @@ class FileMonitor:
         if content is None or self._closing.is_set():
             return
         manifest = content.manifest
+        if isinstance(content, LosingFiles):
+            content.verify([*manifest.pieces.spans(run.first, run.count)])
+            return
         for span in manifest.pieces.spans(run.first, run.count):
             data = memoryview(bytearray(span.length))
             try:

@@ -124,6 +124,25 @@ class PeerLease:
                 self._stale.discard(content)
                 self._running_loop().wake(RETRY_S if self._problem else GATHER_S)
 
+    def list_as(self, content: bytes, complete: bool | None) -> None:
+        """Announce soon that this peer has all of ``content``, a part of it, or with None
+        nothing."""
+        with self._lock:
+            if (before := self._contents.get(content)) is complete:
+                return
+            if complete is None:
+                del self._contents[content]
+                self._unlisted.pop(content, None)
+            else:
+                self._contents[content] = complete
+            if complete:
+                self._stale.discard(content)
+            elif before is not None:  # a swarm forgets that a peer is complete only when it leaves
+                self._stale.add(content)
+            if complete is not None and content not in self._stale:
+                self._unlisted[content] = None
+            self._running_loop().wake(RETRY_S if self._problem else GATHER_S)
+
     def _running_loop(self) -> Loop:
         if self._loop is None:
             self._loop = self._scope.every("peer-lease", self._step, first_s=self._pause_s)
@@ -300,7 +319,8 @@ class PeerLease:
     def _step(self, now_s: float) -> float:
         self._tried_s = now_s
         try:
-            is_due = not self._unlisted and now_s >= self._covered_until_s  # a join renews it too
+            will_join = self._unlisted or any(map(self._contents.__contains__, self._stale.copy()))
+            is_due = not will_join and now_s >= self._covered_until_s  # a join renews it too
             if self._problem or is_due:
                 self._renew()
             self._join_again()

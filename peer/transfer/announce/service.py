@@ -18,7 +18,7 @@ from peer.content.manifest import Manifest
 from peer.content.ranges import Ranges
 from peer.files.open_files import OpenFiles
 from peer.files.scan import Scanned
-from peer.files.shared_files import Content, MovingFiles, SharedFiles
+from peer.files.shared_files import Content, LosingFiles, MovingFiles, SharedFiles
 from peer.limits import PeerLimits
 from peer.tasks import Scope, interrupted_by
 from peer.trackers import Trackers
@@ -167,6 +167,16 @@ class SharingService:
                 if self._place.may_move:
                     self._scope.every("peer-address", self._follow_address, first_s=FOLLOW_S)
             return self._running
+
+    @property
+    def open_files(self) -> OpenFiles:
+        """The cache of descriptors for all served files."""
+        return self._open_files
+
+    @property
+    def watch_s(self) -> float:
+        """The interval at which shared files are checked."""
+        return self._watch_s
 
     @property
     def zone(self) -> str:
@@ -329,6 +339,19 @@ class SharingService:
         self.serve_content(content, on_withdrawn, holder, later=later)
         return content
 
+    def announce_again(self, content: bytes) -> None:
+        """Announce what is left of a content that loses and regains pieces. This waits neither for
+        the trackers nor for the connected peers."""
+        with self._holding:
+            holds, running = self._holds.get(content), self._running
+            if not holds or running is None or running.lease is None:
+                return
+            served = combined([hold.content for hold in holds.values()])
+            if isinstance(served, LosingFiles):
+                self.contents[content] = served
+                running.lease.list_as(content, None if served.has_vanished else served.complete)
+        running.seeder.announcements.regained(content)
+
     def serve_content(
         self,
         content: Content,
@@ -348,6 +371,7 @@ class SharingService:
             self._serve_held(content.id)
         running.seeder.announcements.drop_finished()
         running.seeder.remember(content, holder)
+        running.seeder.announcements.regained(content.id)
         if running.lease is None or isinstance(content, MovingFiles):
             return
         try:
@@ -407,17 +431,25 @@ class SharingService:
             if self._holds.get(content, {}).pop(holder, None) is None:
                 return
             is_served = self._serve_held(content)
-        if not is_served:
+        if is_served:
+            self.announce_again(content)
+        else:
             self._leave(content)
 
     def withdraw(self, content: bytes, reason: str = "") -> None:
-        """Stop serving a content, whoever holds it. Each holder gets the ``reason``."""
+        """Stop serving a content, whoever holds it. Each holder gets the ``reason``. A reason
+        means that files have changed, so the holders whose files may change go on."""
         with self._holding:
             if not (holds := self._holds.pop(content, None)):
                 return
-            self._serve_held(content)
-        self._leave(content)
-        if not reason:
+            staying = [key for key, one in holds.items() if isinstance(one.content, LosingFiles)]
+            self._holds[content] = {key: holds.pop(key) for key in staying if reason}
+            is_served = self._serve_held(content)
+        if is_served:
+            self.announce_again(content)
+        else:
+            self._leave(content)
+        if not (reason and holds):
             return
         reason += self._if_last(content)
         listeners = [hold.on_withdrawn for hold in holds.values() if hold.on_withdrawn is not None]

@@ -7,7 +7,8 @@ the later one connects to it.
 
 A peer that sends ``have`` with ``follow`` is notified of every new piece that it lacks, several at
 a time. The pending pieces of a listener are one set of ranges, so a slow listener needs no more
-memory than a fast one.
+memory than a fast one. A content that loses pieces announces those that it regains, if it lacked
+them when the listener asked.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ from typing import Protocol
 
 from peer.content.pieces import Run
 from peer.content.ranges import Ranges
-from peer.files.shared_files import Content
+from peer.files.shared_files import Content, LosingFiles
 from peer.transfer.protocol.messages import EXCHANGED_MAX
 from peer.transfer.swarm.picker import block_pieces
 from peer.transfer.swarm.zone_order import NO_SELECTION
@@ -87,6 +88,8 @@ class Announcements:
         self._shared = shared
         self._lock = threading.Lock()
         self._served: dict[bytes, _Served] = {}
+        self._lacked: dict[bytes, dict[Listener, Ranges]] = {}
+        """The lost pieces that each listener has not been told of since they came back."""
         self._asking: dict[bytes, dict[Listener, PeerRecord]] = {}
         self._proposals: OrderedDict[bytes, Proposals] = OrderedDict()
         self._begin = random.random()
@@ -142,6 +145,18 @@ class Announcements:
             if new and served.unsent:
                 self._fell_behind()
 
+    def regained(self, content: bytes) -> None:
+        """Announce the lost pieces of a shared content that have come back."""
+        with self._lock:
+            if any(self._back(content, one) for one in self._lacked.get(content, ())):
+                self._fell_behind()
+
+    def _back(self, content: bytes, listener: Listener) -> Ranges:
+        lacked, shared = self._lacked.get(content, {}).get(listener), self._shared.get(content)
+        if lacked is None or shared is None:
+            return Ranges()
+        return lacked.overlap(shared.here) if isinstance(shared, LosingFiles) else lacked
+
     def follows(self) -> None:
         """Trigger announcements, because a listener that was skipped since :meth:`here` is now
         ready for them."""
@@ -157,7 +172,8 @@ class Announcements:
         """Stop serving a content; return its listeners."""
         with self._lock:
             served = self._served.pop(content, None)
-            return list(served.unsent) if served is not None else []
+            lacked = {} if content in self._shared else self._lacked.pop(content, {})
+            return [*lacked, *(served.unsent if served is not None else ())]
 
     def added(self, content: bytes) -> Content | None:
         """Return the object that was last passed to :meth:`add` for this content id, if any."""
@@ -205,6 +221,12 @@ class Announcements:
                 if listener is not None:
                     served.unsent[listener] = Ranges()
                 return served.here.copy()
+            if isinstance(shared, LosingFiles) and not shared.complete:
+                here = shared.here
+                if listener is not None:
+                    every = Ranges((0, shared.manifest.pieces.count))
+                    self._lacked.setdefault(content, {})[listener] = every.minus(here)
+                return here
         if shared is None and served is None:
             raise not_served(content)
         if shared is None or shared.complete:
@@ -264,6 +286,12 @@ class Announcements:
         """Remove and return the unannounced pieces that ``listener`` lacks, as many as fit one
         frame."""
         with self._lock:
+            if back := [*self._back(content, listener)][:RUNS_PER_FRAME_MAX]:
+                lacked = self._lacked[content]
+                lacked[listener] = lacked[listener].minus(Ranges(*back))
+                if self._back(content, listener):
+                    self._fell_behind()
+                return [Run(start, end - start) for start, end in back]
             served = self._served.get(content)
             unsent = served.unsent.get(listener) if served is not None else None
             if served is None or unsent is None or not unsent:
@@ -290,6 +318,11 @@ class Announcements:
                 for served in self._served.values()
                 for listener, unsent in served.unsent.items()
                 if unsent
+            ] + [
+                listener
+                for content, listeners in self._lacked.items()
+                for listener in listeners
+                if self._back(content, listener)
             ]
 
     def forget(self, listener: Listener) -> None:
@@ -297,10 +330,11 @@ class Announcements:
         with self._lock:
             for served in self._served.values():
                 served.unsent.pop(listener, None)
-            for content in list(self._asking):
-                self._asking[content].pop(listener, None)
-                if not self._asking[content]:
-                    del self._asking[content]
+            for table in (self._asking, self._lacked):
+                for content in list(table):
+                    table[content].pop(listener, None)
+                    if not table[content]:
+                        del table[content]
         self.drop_finished()
 
     def drop_finished(self) -> None:

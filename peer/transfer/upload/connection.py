@@ -16,9 +16,10 @@ from collections import deque
 from collections.abc import Mapping, Sequence
 
 from peer.content.pieces import Run, Span, joined
-from peer.files.shared_files import Content, Movable, Unstored
+from peer.files.shared_files import Content, LosingFiles, Movable, Unstored
 from peer.limits import DELTA_BYTES_MAX, PEER_PROTOCOL_VERSION, RUN_BYTES_MAX
 from peer.support.boundary import BOUNDARY
+from peer.support.file_buffer import file_buffer
 from peer.transfer.delta.base import Base
 from peer.transfer.delta.parts import decode_parts
 from peer.transfer.protocol import messages
@@ -104,7 +105,7 @@ class UploadConnection:
         self._tuning = host.limits.tuning
         self._channel = channel
         self._remote = remote
-        self._buffer = memoryview(bytearray(0))
+        self._buffer = self._piece = memoryview(bytearray(0))
         self._queue: deque[tuple[int, Operation]] = deque()
         self._cancelled: set[int] = set()
         self._decoder = wire.FrameDecoder(HELLO_BYTES_MAX, wire.VALUES_MAX)
@@ -361,7 +362,8 @@ class UploadConnection:
             self._channel.rest()
         if self._access is not None:
             self._access.release()
-        self._buffer, self._base = memoryview(bytearray(0)), None
+        self._buffer = self._piece = memoryview(bytearray(0))
+        self._base = None
         self.sent_last.clear()  # a peer that got a wrong piece disconnects instead
         self._host.released(self)
         self.in_crowd = self.is_brief = self.yields = False
@@ -533,9 +535,11 @@ class UploadConnection:
         bytes_max = self._tuning.run_bytes_max
         if total > bytes_max and request.count > 1:
             raise LimitReached(f"run of {total} bytes, limit {bytes_max}")
-        if not self._gathers(content, spans, HEADER_BYTES_MAX + total) or isinstance(
-            request, GetDelta
-        ):
+        gathers = self._gathers(content, spans, HEADER_BYTES_MAX + total)
+        reads_first = gathers and not isinstance(request, GetDelta)
+        if isinstance(content, LosingFiles):
+            content.require(spans, reads_first=reads_first)
+        elif not reads_first:
             for file in dict.fromkeys(span.file for span in spans):
                 content.check(file)
         # A slot lasts seconds, and a small content needs only this one answer.
@@ -566,7 +570,8 @@ class UploadConnection:
         self._host.announcements.sent(content.id, run, is_far=is_far)
         self.sent_last.append((request.content, run))
         payload: Sequence[Span | bytes] = spans
-        if content.manifest.piece_bytes > SMALL_BYTES:  # smaller pieces are gathered in a buffer
+        # Smaller pieces are gathered in a buffer, and those that may change are checked one by one.
+        if content.manifest.piece_bytes > SMALL_BYTES and not isinstance(content, LosingFiles):
             payload = [span for span, _ in joined(spans)]
         result: dict[str, object] = {"bytes": total}
         with self._host.turn(self, total):
@@ -586,6 +591,8 @@ class UploadConnection:
     def _answer_outline(self, number: int, request: GetOutline) -> None:
         content = self._borrowed(request.content)
         spans = self._spans(content, request)
+        if isinstance(content, LosingFiles):
+            content.require(spans)
         self._host.slot(self)
         for span, _ in self._ahead(content, request):
             self._host.deltas.prepare_outline(content, span)
@@ -659,7 +666,7 @@ class UploadConnection:
             raise NotFound(
                 f"pieces {Run(request.first, request.count)} of a content of {pieces.count} pieces"
             )
-        if not content.has(request.first, request.count):
+        if not (isinstance(content, LosingFiles) or content.has(request.first, request.count)):
             raise NotFound(f"pieces {Run(request.first, request.count)} are not all here yet")
         is_delta = isinstance(request, GetOutline | GetDelta)
         if is_delta and (size := pieces.bytes_of(request.first, request.count)) > DELTA_BYTES_MAX:
@@ -725,6 +732,12 @@ class UploadConnection:
     def _send_large(self, content: Content, span: Span) -> None:
         if isinstance(content, Movable) and content.waits_for_readers:
             content.read(span, piece := memoryview(bytearray(span.length)))
+            self.bytes_sent += span.length
+            self._throttled(piece)
+        elif isinstance(content, LosingFiles):
+            if len(self._piece) < span.length:
+                self._piece = file_buffer(content.manifest.piece_bytes)
+            content.read(span, piece := self._piece[: span.length])
             self.bytes_sent += span.length
             self._throttled(piece)
         else:

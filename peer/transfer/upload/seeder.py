@@ -22,7 +22,8 @@ Rules
   because the announced bytes cannot be taken back.
 
 Small pieces are read into one buffer and sent together with their header. Larger ones go from the
-page cache to the socket without passing through this process.
+page cache to the socket without passing through this process, unless their files may be edited
+meanwhile (:mod:`peer.files.changing_files`).
 """
 
 from __future__ import annotations

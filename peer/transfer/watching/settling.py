@@ -17,8 +17,8 @@ from collections.abc import Collection, Mapping
 from typing import Final, NamedTuple
 
 from peer.content.file_filter import compile_patterns
-from peer.content.manifest import Kind
-from peer.files.listing import Listing
+from peer.content.manifest import Kind, Symlink
+from peer.files.listing import ListedFile, Listing
 from peer.files.mistakes import IGNORE_FILE
 from peer.files.selection import Selection
 
@@ -55,108 +55,124 @@ class WatchedSelection(Selection):
         return not is_left_out and super().takes(path)
 
 
-class State(NamedTuple):
-    """What a listing says about a path. Two states are equal if nothing has changed."""
+EMPTY: Final = "empty directory"
+Entry = ListedFile | Symlink | str
+"""What a path of a listing holds. The only text is :data:`EMPTY`."""
+Changes = Mapping[str, tuple[Entry | None, Entry | None]]
+"""The old and the new entry of each changed path. None means that there is none."""
 
-    kind: Kind
-    entries: Mapping[str, object]
-    """The stamps of each file, the target of each link, and None for each empty directory."""
-    filled: frozenset[str]
-    """The links, and the files that have bytes."""
 
-    @classmethod
-    def of(cls, listing: Listing) -> State:
-        links = {link.path: link.target for link in listing.links}
-        files = {path: file.stamps for path, file in listing.files.items()}
-        filled = {path for path, file in listing.files.items() if file.source.size}
-        entries = {**dict.fromkeys(listing.directories), **links, **files}
-        return cls(listing.kind, entries, frozenset(filled | links.keys()))
+def entries_of(listing: Listing) -> dict[str, Entry]:
+    links = {link.path: link for link in listing.links}
+    return {**dict.fromkeys(listing.directories, EMPTY), **links, **listing.files}
 
-    @property
-    def files(self) -> set[str]:
-        """The files and links, without those that only say what to leave out."""
-        paths = (path for path, value in self.entries.items() if value is not None)
-        return {path for path in paths if path.rpartition("/")[2] != IGNORE_FILE}
+
+def is_file(path: str, entry: Entry | None) -> bool:
+    """Return whether this is a file or a link, other than one that only says what to leave out."""
+    return entry is not None and entry is not EMPTY and path.rpartition("/")[2] != IGNORE_FILE
+
+
+def _is_filled(entry: Entry | None) -> bool:
+    return entry.source.size > 0 if isinstance(entry, ListedFile) else isinstance(entry, Symlink)
 
 
 class Step(NamedTuple):
-    """What to do after a listing."""
+    """What to do after a look."""
 
     wait_s: float
     """0 means to publish now, and infinity that there is nothing to publish."""
     warning: str = ""
-    rehash: bool = False
-    """Whether bytes have changed under their old stamps, so that no known hash counts."""
 
 
 class Settling:
-    """Follows the listings of the path ``top``. ``published`` is the one that its name has."""
+    """Follows the changes of the path ``top``. Its name has a version of that ``kind``."""
 
-    def __init__(self, top: str, published: State) -> None:
-        self._top = top
-        self._unsettled_since_s = math.inf
-        """Since when each published version was withdrawn again before the next listing."""
+    def __init__(self, top: str, kind: Kind, *, has_files: bool) -> None:
+        self._top, self._kind = top, kind
+        self._unreadable_since_s = math.inf
+        self.done(has_files=has_files)
+
+    def done(self, *, has_files: bool) -> None:
+        """Record that the path is published as it is, and served."""
+        self._had_files = has_files
+        self._published: dict[str, Entry | None] = {}
+        """The published entry of each path that has another one now."""
+        self._lost: set[str] = set()
+        """Those of them that have gone or become empty."""
+        self._doubted: set[str] = set()
+        self._changed_s = self._unsettled_since_s = math.inf
         self._restless = ""
-        self.done(published)
 
-    def done(self, published: State) -> None:
-        """Record that ``published`` is the newest version, and is served."""
-        self.published = published
-        self._last: State | None = published
-        self._same_since_s = math.inf
-        self._has_differed = False
+    def changed(self, changes: Changes, at_s: float) -> None:
+        """Record changes, of which the last has happened no later than ``at_s``."""
+        for path, (before, now) in changes.items():
+            old = self._published.setdefault(path, before)
+            has_gone = is_file(path, old) and not is_file(path, now)
+            if has_gone or (_is_filled(old) and not _is_filled(now)):
+                self._lost.add(path)
+            else:
+                self._lost.discard(path)
+            if old == now:
+                del self._published[path]
+        if changes:
+            self._stir(at_s)
+            if not self._restless and at_s - self._unsettled_since_s >= WARN_S:
+                self._restless = self._never_settles(min(changes))
+
+    def doubt(self, path: str, now_s: float) -> None:
+        """Record that the bytes of a file have changed, and its stamps have not."""
+        self._doubted.add(path)
+        self._stir(now_s)
+
+    def _stir(self, at_s: float) -> None:
+        self._changed_s = at_s if self._changed_s == math.inf else max(self._changed_s, at_s)
+        self._unsettled_since_s = min(self._unsettled_since_s, at_s)
 
     def unreadable(self, why: str, now_s: float) -> str:
         """Record that the path cannot be listed. Return a warning once that has lasted longer than
         a save does."""
-        if self._last is not None:
-            self._last, self._same_since_s, self._has_differed = None, now_s, True
-            self._unsettled_since_s = math.inf
-        is_lasting = now_s - self._same_since_s >= QUIET_S
+        self._unreadable_since_s = min(self._unreadable_since_s, now_s)
+        self._changed_s = self._unsettled_since_s = math.inf
+        self._restless = ""
+        is_lasting = now_s - self._unreadable_since_s >= QUIET_S
         return f"{why}. The share waits until that changes" if is_lasting else ""
 
     def seen(
-        self, state: State, being_written: Collection[str], now_s: float, *, is_served: bool
+        self,
+        kind: Kind,
+        being_written: Collection[str],
+        now_s: float,
+        *,
+        has_files: bool,
+        is_served: bool,
     ) -> Step:
-        """Record a listing. ``is_served`` says whether the published version is still served."""
-        before, self._last = self._last, state
-        if state == self.published and is_served:
-            self.done(state)
-            self._unsettled_since_s, self._restless = math.inf, ""
+        """Decide after a look without errors. ``is_served`` says whether the newest version is the
+        one that was published last, and is still served."""
+        if self._changed_s == math.inf or self._unreadable_since_s < math.inf:
+            self._unreadable_since_s = math.inf
+            self._stir(now_s)
+        if is_served and not (self._published or self._doubted) and kind is self._kind:
+            self.done(has_files=has_files)
             return Step(math.inf)
-        self._has_differed |= state != self.published
-        if state != before or self._same_since_s == math.inf:
-            self._same_since_s = now_s
-            self._unsettled_since_s = min(self._unsettled_since_s, now_s)
-            if before and not self._restless and now_s - self._unsettled_since_s >= WARN_S:
-                self._restless = self._never_settles(min(_changed(before, state), default=""))
-        left_s = self._same_since_s + self._quiet_needed_s(state, being_written) - now_s
+        left_s = self._changed_s + self._quiet_needed_s(being_written) - now_s
         if left_s > 0:
             return Step(left_s, self._restless)
-        if why := self._why_never(state):
+        if why := self._why_never(kind, has_files):
             self._unsettled_since_s = math.inf
             return Step(math.inf, f"{self._top} {why}, so the share waits until it is back")
-        return Step(0.0, rehash=not self._has_differed)
+        return Step(0.0)
 
-    def _quiet_needed_s(self, now: State, being_written: Collection[str]) -> float:
-        published = self.published
-        if being_written and not _changed(published, now).isdisjoint(being_written):
+    def _quiet_needed_s(self, being_written: Collection[str]) -> float:
+        if any(path in self._published for path in being_written):
             return WHILE_OPEN_S
-        if published.files - now.files or published.filled - now.filled:
-            return AFTER_DELETION_S
-        return QUIET_S
+        return AFTER_DELETION_S if self._lost else QUIET_S
 
-    def _why_never(self, now: State) -> str:
-        if now.kind is not self.published.kind:
-            return f"was replaced by a {'file' if now.kind is Kind.FILE else 'directory'}"
-        return "has lost all its files" if self.published.files and not now.files else ""
+    def _why_never(self, kind: Kind, has_files: bool) -> str:
+        if kind is not self._kind:
+            return f"was replaced by a {'file' if kind is Kind.FILE else 'directory'}"
+        return "has lost all its files" if self._had_files and not has_files else ""
 
     def _never_settles(self, path: str) -> str:
         cure = ". If that file always changes, exclude it" if path else ""
         place = f"{self._top}/{path}" if path else self._top
-        return f"{place} keeps changing, so nobody can fetch this share until it rests{cure}"
-
-
-def _changed(before: State, after: State) -> set[str]:
-    """Return the paths that were added, changed or removed."""
-    return {path for path, _ in before.entries.items() ^ after.entries.items()}
+        return f"{place} keeps changing, so no new version appears until it rests{cure}"

@@ -1,7 +1,7 @@
-"""Lists, hashes, serves and publishes a watched path, in one task.
+"""Follows, hashes, serves and publishes a watched path, in one task.
 
-The system's notifications only say when to look. What changed is always read from two listings, so
-a lost notification costs time and nothing else.
+The task looks at what the system reports. For what that misses, it also checks some files in turn
+and lists everything now and then. So a lost report costs time and nothing else.
 """
 
 from __future__ import annotations
@@ -10,23 +10,27 @@ import logging
 import math
 import os
 import threading
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import closing, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
-from peer.content.manifest import Kind
 from peer.files import scan
 from peer.files.changes import was_written_to
-from peer.files.listing import Listing, list_path, walk, warnings_of
+from peer.files.changing_files import ChangingFiles
+from peer.files.listing import list_path, warnings_of
 from peer.files.selection import Selection
 from peer.support.boundary import BOUNDARY
-from peer.tasks import PathWatch
+from peer.tasks.directory_watch import DirectoryWatch
+from peer.transfer.announce.file_monitor import FILES_MAX, IDLE_FILES_PER_S
 from peer.transfer.announce.publishing import Shared
 from peer.transfer.announce.service import SharingService, Withdrawn
+from peer.transfer.watching.hashes import Hashes
 from peer.transfer.watching.own_name import NameLost, NotWatchable, OwnName, require_free
 from peer.transfer.watching.records import Recorder
-from peer.transfer.watching.settling import Settling, State, WatchedSelection
+from peer.transfer.watching.settling import Settling, WatchedSelection, entries_of, is_file
+from peer.transfer.watching.tree import Tree
+from peer.transfer.watching.versions import Versions
 from tracker_raft.errors import BadRequest, Forbidden, LocalError, NotFound, P2PError
 from tracker_raft.protocol.commands import FileRecord, check_new_name
 from tracker_raft.support.backoff import backoff_s
@@ -39,19 +43,17 @@ if TYPE_CHECKING:
 _log = always_heard(logging.getLogger(__name__))
 
 AFTER_EVENT: Final = 0.25, 10
-"""The least pause between two listings, in seconds and as a multiple of the time that one takes."""
+"""The pause between a report and the look, in seconds. If that must list everything, it is also at
+least this multiple of the time that a listing takes."""
 UNNOTIFIED: Final = 1.0, 50
-"""The same for an idle path that the system cannot watch."""
+"""The same between two listings of an idle path whose changes the system may miss."""
 NOTIFIED: Final = 10.0, 500
-"""The same for one that it watches. It misses what other machines write to a network volume."""
+"""The same for any other path."""
 NAME_S: Final = 10.0
 """The interval at which an idle share asks whether somebody else has published its name."""
 ASK_S: Final = 2.0
 RETRY_S: Final = 1.0, 10.0
 """The first and the longest pause after a failure to publish."""
-LINGER_S: Final = 30.0
-"""An earlier version whose files are unchanged stays served for this long, and while a peer
-downloads it."""
 
 
 class Owner(Protocol):
@@ -92,13 +94,15 @@ class Watcher:
         self._client, self._service = owner.client, service
         self._name, self._tag, self._meta = check_new_name(name), tag, meta
         self._on_withdrawn, self._on_published = on_withdrawn, on_published
-        self._held: dict[bytes, float] = {}
-        """The served contents, each with the last time at which it was the newest."""
-        self._hashed: tuple[State, scan.Scanned] | None = None
-        self._listing_s = 0.0
+        self._listing_s = self._listed_s = 0.0
+        """How long a listing of everything takes, and when the last one has ended."""
         self._failures = 0
         self._warning = ""
+        self._has_told_of_watches = False
         self._woken = threading.Event()
+        self._versions = Versions(service, self._woken.set)
+        self._sampled: list[str] = []
+        """The changed files that the checks in turn have found."""
 
     def start(
         self,
@@ -114,10 +118,12 @@ class Watcher:
         self._client.require_meta(self._meta)
         address = self._service.start().address  # fail before hashing, which takes long
         listing = list_path(path, follow_links, watched_selection(path, selection))
-        self._settling = Settling(listing.top, State.of(listing))
-        self._require_not_emptied(listing.top)
+        has_files = any(is_file(*one) for one in entries_of(listing).items())
+        if not has_files:
+            self._require_not_emptied(listing.top)
+        self._settling = Settling(listing.top, listing.kind, has_files=has_files)
         self._mistakes = set(listing.warnings)
-        self._walked = listing.top, follow_links, listing.selection
+        self._top, began_ns = listing.top, time.time_ns()
         try:
             scanned = scan.hashed(listing, rehash, progress)
         except LocalError as error:
@@ -128,12 +134,12 @@ class Watcher:
                 f"always changes, exclude it"
             ) from error
         self._recorder = Recorder(self._name, listing)
-        self._events, self._scope = PathWatch(self._woken.set), self._service.child_scope()
+        self._hashes = Hashes(listing.top, scanned, began_ns)
+        self._events, self._scope = DirectoryWatch(self._woken.set), self._service.child_scope()
         try:
-            self._is_notified = self._events.cover_directories(_directories(listing))
-            content = self._service.serve(scanned, self._wake, holder=self)
+            self._tree = Tree(listing, self._events)
+            content = self._serve(None)
             self._settled: bytes = content.id
-            self._held[content.id] = time.monotonic()
             self._own = OwnName.first(
                 *(self._client, self._name, content, self._recorder),
                 replace=replace,
@@ -153,7 +159,7 @@ class Watcher:
         """Refuse to start on a directory without files if the name has some. A service may start
         before its disk is mounted."""
         with suppress(NotFound):
-            if not self._settling.published.files and self._client.lookup(self._name).size:
+            if self._client.lookup(self._name).size:
                 raise NotWatchable(
                     f"{top} has no files, and {self._name} has; nothing was shared. Check that its "
                     f"disk is mounted. To publish it empty, share it once without watching"
@@ -171,10 +177,8 @@ class Watcher:
             return
         self._scope.close()
         self._recorder.close()
-        for one in list(self._held):
-            self._service.release(one, self)
-        self._held.clear()
-        self._owner = self._hashed = None
+        self._versions.close()
+        self._owner = None
 
     # -- the task ---------------------------------------------------------------------------------
 
@@ -187,22 +191,39 @@ class Watcher:
             if not cancel.is_set():
                 self.close()
                 if self._on_withdrawn is None:
-                    _log.warning("%s is no longer shared: %s", self._walked[0], error)
+                    _log.warning("%s is no longer shared: %s", self._top, error)
                 self._call(self._on_withdrawn, str(error))
+        finally:
+            self._hashes.save()
 
     def _watch(self) -> None:
-        cancel = self._scope.cancel
-        look_s, name_s = time.monotonic(), time.monotonic() + NAME_S
+        cancel, watch_s = self._scope.cancel, self._service.watch_s
+        look_s = time.monotonic()
+        name_s, sample_s = look_s + NAME_S, look_s + watch_s
         while not cancel.is_set():
             if time.monotonic() >= look_s:
                 look_s = self._guarded(self._look) + time.monotonic()
             if time.monotonic() >= name_s:
                 self._guarded(self._check_name)
                 name_s = time.monotonic() + NAME_S
-            if self._woken.wait(max(min(look_s, name_s) - time.monotonic(), 0.0)):
-                cancel.wait(self._pause_s(AFTER_EVENT))
+            if time.monotonic() >= sample_s:
+                self._sample(watch_s, look_s)
+                sample_s = time.monotonic() + watch_s
+            if self._woken.wait(max(min(look_s, name_s, sample_s) - time.monotonic(), 0.0)):
+                pause_s = self._pause_s(AFTER_EVENT) if self._tree.must_list_all else AFTER_EVENT[0]
+                cancel.wait(min(pause_s, max(look_s - time.monotonic(), 0.0)))
                 self._woken.clear()
                 look_s = -math.inf
+
+    def _sample(self, interval_s: float, until_s: float) -> None:
+        """Check the next files at the rate of the file monitor, until the next look is due."""
+        most = min(round(IDLE_FILES_PER_S * max(interval_s, 1.0)), FILES_MAX)
+        until_s = min(until_s, time.monotonic() + max(interval_s, 1.0))
+        self._sampled += self._tree.sample(
+            most if self._events.sees_all else FILES_MAX, lambda: time.monotonic() >= until_s
+        )
+        if self._sampled:
+            self._woken.set()
 
     def _guarded(self, step: Callable[[], float]) -> float:
         """Run ``step``, and return the time until the next look."""
@@ -211,7 +232,7 @@ class Watcher:
         except (NameLost, Forbidden):
             raise
         except P2PError as error:
-            self._warn(f"the changes of {self._walked[0]} are not published yet: {error}", error)
+            self._warn(f"the changes of {self._top} are not published yet: {error}", error)
         except Exception as error:  # noqa: BLE001 the next look may work
             BOUNDARY.met("watching a share", error)
         finally:
@@ -222,68 +243,105 @@ class Watcher:
         return max(backoff_s(self._failures - 1, *RETRY_S), self._pause_s(AFTER_EVENT))
 
     def _look(self) -> float:
-        """List the path, and publish it if it has settled."""
-        settling = self._settling
-        newest = self._own.record.content  # a write of unknown outcome may have changed it
-        is_served = newest == self._settled and self._service.holds(newest, self)
-        open_files = self._events.being_written()
+        """Find the changes of the path, and publish it if it has settled."""
+        tree, stopped = self._tree, self._scope.cancel.is_set
+        written, (sampled, self._sampled) = tree.being_written(), (self._sampled, [])
+        self._follow(sampled, at_all=time.monotonic() >= self._listed_s + self._pause_s(NOTIFIED))
+        if (error := tree.error) is not None:
+            self._warn(self._settling.unreadable(str(error), time.monotonic()))
+            wait_s = self._pause_s(UNNOTIFIED)
+        else:
+            wait_s = self._wait_s(written | tree.being_written())
         try:
-            listing = self._list()
-        except P2PError as error:
-            self._warn(settling.unreadable(str(error), time.monotonic()))
-            return self._pause_s(UNNOTIFIED)
-        state, written = State.of(listing), _being_written(listing, open_files)
-        step = settling.seen(state, written, time.monotonic(), is_served=is_served)
+            if wait_s == 0:
+                wait_s = self._publish()
+        finally:
+            compare_s = self._versions.compare_due(tree.file, self._hashes.of_file, stopped)
+            self._versions.announce()
+        idle_s = self._pause_s(NOTIFIED if self._events.sees_all else UNNOTIFIED)
+        if tree.must_list_all:  # a listing may cost far more than the comparison
+            compare_s = max(compare_s, self._pause_s(AFTER_EVENT))
+        return min(wait_s, compare_s, self._listed_s + idle_s - time.monotonic())
+
+    def _wait_s(self, written: set[str]) -> float:
+        """Return the time until the path may be published."""
+        record = self._own.record  # a write of unknown outcome may have changed it
+        step = self._settling.seen(
+            *(self._tree.kind, written, time.monotonic()),
+            has_files=self._tree.has_files,
+            is_served=record.content == self._settled and self._versions.serves(record.content),
+        )
         self._warn(step.warning)
-        if step.wait_s == 0:
-            return self._publish(listing, state, rehash=step.rehash)
-        idle_s = self._pause_s(NOTIFIED if self._is_notified else UNNOTIFIED)
-        return min(step.wait_s, idle_s)
+        if step == (math.inf, ""):
+            self._recover()
+        return step.wait_s
 
-    def _list(self) -> Listing:
-        began_s = time.monotonic()
-        try:
-            listing = walk(*self._walked)
-            self._is_notified = self._events.cover_directories(_directories(listing))
-        finally:  # one stall, as of a sleeping laptop, must not slow the next looks much
-            took_s = time.monotonic() - began_s
-            self._listing_s = min(took_s, 2 * self._listing_s + 0.1)
-        return listing
+    def _follow(self, also: Iterable[str] = (), *, at_all: bool = False) -> bool:
+        """Bring the listing and the versions up to date, and return whether the path has changed or
+        cannot be shared."""
+        tree, doubts, began_s = self._tree, self._versions.take_doubts(), time.monotonic()
+        at_all |= tree.must_list_all
+        changes = tree.look([*also, *doubts], at_all=at_all)
+        now_s = time.monotonic()
+        if at_all:  # one stall, as of a sleeping laptop, must not slow the next looks much
+            self._listing_s = min(now_s - began_s, 2 * self._listing_s + 0.1)
+            self._listed_s = now_s
+        self._settling.changed(changes, self._events.heard_s if tree.was_all_reported else now_s)
+        self._hashes.note(changes)
+        hidden = [path for path, is_hidden in doubts.items() if is_hidden]
+        for path in hidden:
+            self._settling.doubt(path, now_s)
+            self._hashes.doubt(path)
+        self._versions.see({*changes, *doubts}, tree.file, now_s)
+        self._versions.announce()
+        if self._events.was_refused and not self._has_told_of_watches:
+            self._has_told_of_watches = True
+            _log.warning(
+                "this user has too few inotify watches left for %s, so the share uses none, and "
+                "notices edits later. To avoid that, raise fs.inotify.max_user_watches with sysctl",
+                self._top,
+            )
+        return bool(changes or hidden or tree.error)
 
-    def _publish(self, listing: Listing, state: State, *, rehash: bool) -> float:
-        if self._hashed is None or self._hashed[0] != state:
-            self._hashed = None
+    def _publish(self) -> float:
+        tree, hashes = self._tree, self._hashes
+        if not tree.must_list_all and (missed := tree.unreported()) and self._follow(missed):
+            return 0.0
+        if hashes.changed:
             try:
-                scanned = scan.hashed(listing, rehash, None)
+                part = hashes.update(tree.entries, trusts_inodes=self._events.sees_all)
             except P2PError:
-                if State.of(self._list()) == state:
+                if not (self._follow(hashes.changed) or self._follow(at_all=True)):
                     raise
                 return 0.0  # it was edited meanwhile
-            if State.of(self._list()) != state:
-                return 0.0
-            self._hashed = state, scanned
-            for mistake in warnings_of(listing, listing.selection or Selection()):
+            self._versions.compare_with(hashes.scanned, self._scope.cancel.is_set)
+            part.suspects = tree.found.suspects
+            for mistake in warnings_of(part, tree.found.selection or Selection()):
                 if mistake not in self._mistakes:
                     self._mistakes.add(mistake)
                     _log.warning("%s", mistake)
-        content = self._service.serve(self._hashed[1], self._wake, holder=self)
-        self._held[content.id] = self._held[self._own.record.content] = time.monotonic()
+            if self._follow():
+                return 0.0
+        content = self._serve(self._own.record.content)
         self._own.publish(content)
-        self._settling.done(state)
+        self._settling.done(has_files=tree.has_files)
         self._settled = content.id
         self._events.forget_writes()
+        self._recover()
+        return math.inf
+
+    def _serve(self, after: bytes | None) -> ChangingFiles:
+        return self._versions.serve(self._hashes.scanned, self._top, self._tree.found.rules, after)
+
+    def _recover(self) -> None:
+        """Note that the newest version has what the path has."""
         if self._warning and self._own.record is self._shared.record:  # no version says so
-            _log.warning("%s is served again, as %s", self._walked[0], self._own.record.versioned)
-        self._hashed, self._failures, self._warning = None, 0, ""
-        return self._pause_s(UNNOTIFIED)
+            _log.warning("%s is served again, as %s", self._top, self._own.record.versioned)
+        self._failures, self._warning = 0, ""
 
     def _check_name(self) -> float:
         """End the service of earlier versions, and raise if the name is another's now."""
-        for content, newest_s in list(self._held.items()):
-            is_old = content != self._own.record.content and time.monotonic() > newest_s + LINGER_S
-            if is_old and not self._service.is_downloaded(content):
-                del self._held[content]
-                self._service.release(content, self)
+        self._versions.retire(self._own.record.content, self._settled)
         try:
             self._own.check(ASK_S)
         except (NameLost, Forbidden):
@@ -294,9 +352,6 @@ class Watcher:
 
     def _pause_s(self, rule: tuple[float, int]) -> float:
         return max(rule[0], rule[1] * self._listing_s)
-
-    def _wake(self, reason: str) -> None:
-        self._woken.set()
 
     def _warn(self, text: str, error: P2PError | None = None) -> None:
         """Log each kind of trouble once, until the next version is published."""
@@ -322,17 +377,3 @@ def watched_selection(path: str | os.PathLike[str], selection: Selection) -> Sel
         with suppress(OSError, ValueError):
             own.add(str(Path(f"/proc/self/fd/{stream}").readlink().relative_to(top)))
     return WatchedSelection(selection, own)
-
-
-def _directories(listing: Listing) -> list[str]:
-    """The directories in which a change concerns the listing. Editors replace a single file, so a
-    watch on the file itself would end at the first save."""
-    if listing.kind is Kind.TREE:
-        return listing.entered
-    return [str(Path(listing.top).parent), str(Path(os.path.realpath(listing.top)).parent)]
-
-
-def _being_written(listing: Listing, places: set[str]) -> set[str]:
-    if listing.kind is Kind.FILE:
-        return {""} if os.path.realpath(listing.top) in places else set()
-    return {place.removeprefix(f"{listing.top.rstrip('/')}/") for place in places}

@@ -1,0 +1,350 @@
+"""Keeps the listing of a watched path, and reads again only what may have changed.
+
+Rules
+-----
+* The entries equal those of :func:`peer.files.listing.walk`, whose rules decide about each one.
+* A report only says where to look. A directory is read again, with all below it, if it has come,
+  was replaced, or has another ignore file.
+* A file has one report for all its hard links, so the others are looked up by its inode.
+* Where the system may miss a change, each look reads everything.
+* An entry that cannot be shared is an error, and hides only itself. Each look tries it again.
+"""
+
+# pathlib costs as much as the system calls of a small file:
+# ruff: noqa: PTH116
+
+from __future__ import annotations
+
+import os
+import stat
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
+from itertools import islice
+from pathlib import Path
+from typing import NamedTuple
+
+from peer.content.manifest import LIMITS, Kind
+from peer.files import listing
+from peer.files.hash_cache import stamps_of
+from peer.files.listing import Directory, ListedFile, Listing, SourceFile
+from peer.files.mistakes import IGNORE_FILE
+from peer.tasks.directory_watch import DirectoryWatch
+from peer.transfer.watching.settling import EMPTY, Changes, Entry, entries_of, is_file
+from tracker_raft.errors import P2PError
+
+
+class _Folder(NamedTuple):
+    directory: Directory
+    names: set[str]
+    """The names of its selected entries."""
+
+
+class _Named:
+    """A directory entry that is known by its name. Raises :class:`OSError`."""
+
+    def __init__(self, place: str, name: str) -> None:
+        self.name, self.path = name, f"{place}/{name}"
+        self._status = os.lstat(self.path)
+
+    def is_symlink(self) -> bool:
+        return stat.S_ISLNK(self._status.st_mode)
+
+    def is_dir(self) -> bool:
+        return stat.S_ISDIR(self._status.st_mode)
+
+    def stat(self) -> os.stat_result:
+        return self._status
+
+
+class Tree:
+    """The present state of the path of ``first``, which is its state for now. One thread uses
+    it."""
+
+    def __init__(self, first: Listing, watch: DirectoryWatch) -> None:
+        self.top, self.kind, self.entries = first.top, first.kind, entries_of(first)
+        self.found = Listing(first.top, first.follow_links, first.selection, rules={**first.rules})
+        """The terms of the listing, its ignore files and its suspects. It has no entries."""
+        self.was_all_reported = False
+        """Whether the last look has found only changes that the system had reported."""
+        self._watch = watch
+        self._folders: dict[str, _Folder] = {}
+        self._errors: dict[str, P2PError] = {}
+        self._leads_to: dict[str, tuple[int, int]] = {}
+        """The device and inode of the top, and of each directory that is reached by a symlink."""
+        self._unsure: set[str] = set()
+        """The files that may change without a report, through another name or a symlink."""
+        self._is_known = False
+        self._before: dict[str, Entry | None] = {}
+        self._unwatched: set[str] = set()
+        self._round: Iterator[str] = iter(())
+        if first.kind is Kind.FILE:
+            self._watch_file()
+        for place in first.entered:
+            watch.add(place[len(first.top) :].lstrip("/"), place)
+
+    @property
+    def error(self) -> P2PError | None:
+        """Why the path cannot be shared as it is, if so."""
+        return self._errors[min(self._errors)] if self._errors else None
+
+    @property
+    def has_files(self) -> bool:
+        return any(map(is_file, self.entries, self.entries.values()))
+
+    @property
+    def must_list_all(self) -> bool:
+        """Whether the next look reads everything."""
+        return not (self._is_known and self._watch.sees_all) or self._watch.has_missed
+
+    def file(self, path: str) -> SourceFile | None:
+        entry = self.entries.get(path)
+        return entry.source if isinstance(entry, ListedFile) else None
+
+    def being_written(self) -> set[str]:
+        """Return the files that were written to, and not closed since."""
+        written = self._watch.being_written()
+        if self.kind is Kind.FILE:
+            return {""} if os.path.realpath(self.top) in written else set()
+        return written
+
+    # -- finding what is not reported -------------------------------------------------------------
+
+    def unreported(self) -> list[str]:
+        """Return the changed paths among those whose changes the system is known to miss."""
+        rules = self.found.rules.items()
+        return [
+            *filter(self._has_changed, self._unsure),
+            *filter(self._leads_elsewhere, self._leads_to),
+            *(one for one, old in rules if listing.rules_at(f"{self.top}/{one}") != old),
+        ]
+
+    def sample(self, most: int, stopped: Callable[[], bool]) -> list[str]:
+        """Check the next files in turn, and return the changed ones."""
+        if "" in self._leads_to and self._leads_elsewhere(""):
+            return [""]
+        if (first := next(self._round, None)) is None:
+            self._round = iter([*self.entries])
+        changed = [first] if first is not None and self._has_changed(first) else []
+        for path in islice(self._round, most - (first is not None)):
+            if self._has_changed(path):
+                changed.append(path)
+            if stopped():
+                break
+        return changed
+
+    def _has_changed(self, path: str) -> bool:
+        try:
+            source = self.file(path)
+            return source is not None and stamps_of(os.stat(source.path)) != source.stamps
+        except OSError:
+            return True
+
+    def _leads_elsewhere(self, path: str) -> bool:
+        try:
+            return _identity(os.stat(f"{self.top}/{path}")) != self._leads_to[path]
+        except OSError:
+            return True
+
+    # -- looking ----------------------------------------------------------------------------------
+
+    def look(self, also: Iterable[str] = (), *, at_all: bool = False) -> Changes:
+        """Read what the system has reported and the paths ``also``, or everything. Return the
+        changes. This raises no error of the path."""
+        at_all |= self.must_list_all
+        reported, also = self._watch.take(), [*also, *self._errors]
+        self._is_known, self.was_all_reported = False, not also
+        if at_all or reported is None or "" not in self._folders or self._leads_elsewhere(""):
+            also = [""]
+        paths = [
+            path for path, is_minor in (reported or {}).items() if self._counts(path, is_minor)
+        ]
+        try:
+            self._look_at({*map(self._concerned, (*paths, *also))})
+            self._is_known = True
+        except _TooMany:
+            self._errors[""] = listing.too_many(self.top)
+        self._watch.drop(self._unwatched)
+        self._unwatched.clear()
+        self.found.entered.clear()
+        self.found.incomplete.clear()
+        changes: dict[str, tuple[Entry | None, Entry | None]] = {}
+        for path, old in self._before.items():
+            if (now := self.entries.get(path)) != old:
+                changes[path] = old, now
+            elif old is not None:
+                self.entries[path] = old  # the served versions hold that one
+        self._before = {}
+        return changes
+
+    def _counts(self, path: str, only_attributes: bool) -> bool:
+        """The attributes of a directory are not published, and matter only if they close it."""
+        if only_attributes and path in self._folders and path in self._watch:
+            return not os.access(self._folders[path].directory.place, os.R_OK | os.X_OK)
+        return True
+
+    def _concerned(self, path: str) -> str:
+        """Return the path that must be read again after a change of ``path``."""
+        above, _, name = path.rpartition("/")
+        if name == IGNORE_FILE:
+            return above
+        with suppress(OSError):
+            other = os.lstat(f"{self.top}/{above}/{name.swapcase()}")
+            if name != name.swapcase() and os.path.samestat(other, os.lstat(f"{self.top}/{path}")):
+                return above  # the volume ignores case, so only the directory has the true name
+        return path
+
+    def _look_at(self, paths: set[str]) -> None:
+        if "" in paths:
+            self._read_all()
+            return
+        read: set[str] = set()
+        inodes: set[int] = set()
+        for path in sorted(paths):  # a directory comes before its entries
+            if path.rpartition("/")[0] not in read:
+                self._read_entry(path, read, inodes)
+        for path, old in self._before.items():
+            both = old, self.entries.get(path)
+            inodes.update(one.inode for one in both if type(one) is ListedFile and one.names > 1)
+        if inodes:
+            files = ((path, one) for path, one in self.entries.items() if type(one) is ListedFile)
+            for path in [path for path, one in files if one.inode in inodes]:
+                if path not in self._before:
+                    self._read_entry(path, read, inodes)
+        self.was_all_reported &= not read
+
+    def _read_all(self) -> None:
+        self.was_all_reported = False
+        self._before, self.entries = {**self.entries}, {}
+        self._unwatched = self._watch.keys()
+        found = self.found
+        for table in (self._folders, self._errors, self._leads_to, self._unsure, found.rules):
+            table.clear()
+        found.suspects.clear()
+        self._watch.begin()
+        try:
+            top = listing.listed_top(self.top)
+        except (OSError, P2PError) as error:
+            self._note_error("", error)
+        else:
+            self.kind = Kind.TREE if isinstance(top, Directory) else Kind.FILE
+            if isinstance(top, Directory):
+                (self._leads_to[""],) = top.above
+                self._read_below(top, set(), None)
+            else:
+                self._set("", top)
+        if self.kind is Kind.FILE:
+            self._watch_file()
+
+    def _watch_file(self) -> None:
+        """Editors replace a single file, so a watch on the file would end at the first save."""
+        for place in {Path(self.top).parent, Path(os.path.realpath(self.top)).parent}:
+            self._add_watch(str(place), str(place))
+
+    def _read_entry(self, path: str, read: set[str], inodes: set[int]) -> None:
+        above, _, name = path.rpartition("/")
+        if (folder := self._folders.get(above)) is None:
+            return
+        self._remove(path)
+        folder.names.discard(name)
+        try:
+            entry = _Named(folder.directory.place, name)
+        except (FileNotFoundError, NotADirectoryError):
+            pass
+        except OSError as error:
+            folder.names.add(name)
+            self._note_error(path, error)
+        else:
+            if entry.stat().st_nlink > 1 and not entry.is_dir():  # also if this name is left out
+                inodes.add(entry.stat().st_ino)
+            if (directory := self._add(folder, path, entry)) is not None:
+                self._read_below(directory, read, inodes)
+        self._note_if_empty(folder)
+
+    def _read_below(self, first: Directory, read: set[str], inodes: set[int] | None) -> None:
+        stack = [first]
+        while stack:
+            directory = stack.pop()
+            inside = directory.inside
+            read.add(inside)
+            self._add_watch(inside, directory.place)
+            try:
+                directory = listing.entered(self.found, directory)
+                with os.scandir(directory.place) as scanned:
+                    entries = [*scanned]
+            except (OSError, P2PError) as error:
+                self._note_error(inside, error)
+                continue
+            if inodes is not None:  # any of them may be a new name of a listed file
+                inodes.update(one.inode() for one in entries)
+            folder = self._folders[inside] = _Folder(directory, set())
+            prefix = f"{inside}/" if inside else ""
+            stack += filter(None, [self._add(folder, prefix + one.name, one) for one in entries])
+            self._note_if_empty(folder)
+
+    def _add(self, folder: _Folder, path: str, entry: listing.DirEntry) -> Directory | None:
+        """List one entry of ``folder``, and return it if it is a directory."""
+        try:
+            one = listing.listed(self.found, folder.directory, entry)
+        except FileNotFoundError:
+            return None  # it has gone meanwhile
+        except (OSError, P2PError) as error:
+            folder.names.add(entry.name)
+            self._note_error(path, error)
+            return None
+        if one is None:
+            return None
+        folder.names.add(entry.name)
+        if isinstance(one, Directory):
+            if entry.is_symlink():
+                (self._leads_to[path],) = one.above - folder.directory.above
+            return one
+        if len(self.entries) >= LIMITS.entries_max:
+            raise _TooMany
+        if type(one) is ListedFile and (one.names > 1 or one.source.linked):
+            self._unsure.add(path)
+            if one.source.linked:
+                self._add_watch(path, entry.path)
+        self._set(path, one)
+        return None
+
+    def _add_watch(self, key: str, place: str) -> None:
+        self._unwatched.discard(key)
+        self._watch.add(key, place)
+
+    def _note_if_empty(self, folder: _Folder) -> None:
+        if inside := folder.directory.inside:
+            selection = self.found.selection
+            is_listed = not folder.names and (selection is None or selection.takes(inside))
+            if is_listed or inside in self.entries:
+                self._set(inside, EMPTY if is_listed else None)
+
+    def _note_error(self, path: str, error: OSError | P2PError) -> None:
+        self._errors[path] = (
+            error if isinstance(error, P2PError) else listing.unreadable(self.top, error)
+        )
+
+    def _set(self, path: str, entry: Entry | None) -> None:
+        self._before.setdefault(path, self.entries.pop(path, None))
+        if entry is not None:
+            self.entries[path] = entry
+
+    def _remove(self, first: str) -> None:
+        stack = [first]
+        while stack:
+            if (path := stack.pop()) in self.entries:
+                self._set(path, None)
+            if path in self._watch:
+                self._unwatched.add(path)
+            self._unsure.discard(path)
+            for table in (self._errors, self._leads_to, self.found.rules):
+                table.pop(path, None)
+            if (folder := self._folders.pop(path, None)) is not None:
+                stack += (f"{path}/{name}" for name in folder.names)
+
+
+class _TooMany(Exception):
+    """Ends a look at more entries than a manifest can hold."""
+
+
+def _identity(status: os.stat_result) -> tuple[int, int]:
+    return status.st_dev, status.st_ino
