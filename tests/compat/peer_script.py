@@ -36,6 +36,20 @@ def fetch(node, names):
     return at_once(lambda name: node.fetch(name, name, update=True).to_dict(), names)
 
 
+def fetch_from_afar(node, name, old, new):
+    """Fetch version ``new`` as if its seeder were far, so that the request for its manifest names
+    ``old`` before the seeder's features are known. Only this release can do that."""
+    from peer.transfer.download import connection
+    from peer.transfer.download.downloader import DownloadOptions
+    from peer.transfer.download.request import FetchRequest
+
+    connection.BorrowedConnection._is_far = lambda *_: True
+    options = DownloadOptions(earlier=[node.list_files(f"{name}@v{old}")])
+    with peer.Peer(agent=False, pieces=sys.argv[1], limits=limits) as unconnected:
+        request = FetchRequest(f"{name}@v{new}", options, "from afar")
+        return unconnected._fetcher.fetch(request).to_dict()
+
+
 def read(node, names):
     """The SHA-256 of each name. All are open together, and are read block by block in turns."""
     hashes = [hashlib.sha256() for _ in names]
@@ -63,7 +77,9 @@ def release(node, names, version):
     at_once(one, names)
 
 
-ACTIONS = {one.__name__: one for one in (identify, share, fetch, read, push, release)}
+ACTIONS = {
+    one.__name__: one for one in (identify, share, fetch, fetch_from_afar, read, push, release)
+}
 
 if __name__ == "__main__":
     limits = peer.PeerLimits(

@@ -95,6 +95,27 @@ def test_peers_fetch_and_read_several_names_of_each_other_twice(commit, hosts, p
                     assert (one["bytes_saved"] > FILE_BYTES / 2) == (version == 2)
 
 
+@pytest.mark.parametrize("trackers", ["old"])
+def test_peers_update_a_folder_of_each_other_whose_manifest_is_worth_a_difference(hosts):
+    def files(top):
+        return {one.name: one.read_text() for one in top.iterdir()}
+
+    with ExitStack() as running:
+        ask = {side: running.enter_context(hosts[side].answering(SCRIPT, "tls")) for side in hosts}
+        for version in (1, 2):
+            for side, host in hosts.items():
+                (top := host.home / f"{side}.{version}").mkdir()
+                for number in range(50):
+                    (top / f"file{number}").write_text(f"{side} {number or version}")
+                ask[side]("share", [side], version)
+            for side, other in OTHER.items():
+                assert not ask[side]("fetch", [other])[0]["banned"]
+                shared = files(hosts[other].home / f"{other}.{version}")
+                assert files(hosts[side].home / other) == shared
+        assert not ask["new"]("fetch_from_afar", "old", 1, 2)["banned"]
+        assert files(hosts["new"].home / "from afar") == files(hosts["old"].home / "old.2")
+
+
 @pytest.mark.parametrize("trackers", ["old", "new"])
 def test_agents_take_several_names_from_each_other_for_two_releases(hosts):
     agent = "agent", "--store", "store", "--pieces", "tls", "--http", "127.0.0.1:0"

@@ -7,8 +7,11 @@ import random
 from contextlib import suppress
 from dataclasses import replace
 
+import pytest
+
 from peer.content.editing import edited
 from peer.content.manifest import FileEntry, Kind, Manifest, Symlink
+from peer.transfer.download.connection import BorrowedConnection
 from tracker_raft.errors import BadRequest
 
 PIECE = 16 * 1024
@@ -53,3 +56,17 @@ def some_edit(chance: random.Random, old: Manifest) -> Manifest:
     with suppress(BadRequest):
         return chance.choice(edits)()
     return old
+
+
+def received_manifests(monkeypatch: pytest.MonkeyPatch) -> list[tuple[int, int]]:
+    """The number of bases in each later request for a manifest, and the bytes of its answer."""
+    seen: list[tuple[int, int]] = []
+    receive = BorrowedConnection._receive_manifest
+
+    def counted(self, number, reply):
+        received = receive(self, number, reply)
+        seen.append((len(self._bases), len(received.data)))
+        return received
+
+    monkeypatch.setattr(BorrowedConnection, "_receive_manifest", counted)
+    return seen

@@ -187,6 +187,31 @@ def test_an_announcement_that_waits_for_trackers_delays_no_end(
         assert (running.exception() is None) is (end == "done")
 
 
+def test_a_peer_that_lacks_few_of_many_pieces_lists_runs_to_those_who_ask(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Broken if each peer of an update gets a bit for every piece from each other one."""
+    (top := world.directory / "top").mkdir()
+    for number in range(300):
+        (top / f"{number:03}").write_text(str(number))
+    content = world.seed(top)
+    whole = world.seeders["seeder"].announcements.find(content)
+    monkeypatch.setattr(type(whole), "complete", False)
+    with closing(Seeder("partial", {}, LOOPBACK, limits=QUICK)) as seeder:
+        for here, is_listed in (
+            (Ranges((0, 7), (8, 300)), True),
+            (Ranges(*((piece, piece + 1) for piece in range(0, 300, 2))), False),
+        ):
+            seeder.add(whole, here, None)
+            with Asker(seeder.address) as asker:
+                bitmap = asker.payload(asker.ask(Have(content))["bytes"])
+                assert Ranges.from_bitmap(bitmap, 300) == here
+                answer = messages.parse_have(asker.ask(Have(content, runs=True)), 300)
+            assert (answer.has, answer.bitmap_bytes) == ((here, 0) if is_listed else (None, 38))
+    with pytest.raises(BadRequest, match="count"):
+        messages.parse_have({"complete": False, "bytes": 0, "has": [[299, 2]]}, 300)
+
+
 def test_pieces_that_come_during_the_bitmap_are_announced(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:

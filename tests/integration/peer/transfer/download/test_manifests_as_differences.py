@@ -5,10 +5,14 @@ from __future__ import annotations
 import random
 from collections.abc import Iterator
 from pathlib import Path
+from queue import SimpleQueue
 
 import pytest
 from certified_client import CertifiedPeers
-from peer_world import small_pieces
+from machine_client import MachineClient
+from manifest_edits import received_manifests
+from peer_world import QUICK, small_pieces
+from waiting import LIMIT_S
 
 from peer import Download, Peer
 from peer.content.manifest import Manifest
@@ -19,7 +23,9 @@ from peer.transfer.protocol.channel import Channel
 from peer.transfer.protocol.messages import GetManifest
 from peer.transfer.swarm.need import PIECES_PER_PEER
 from peer.transfer.upload import connection as upload
+from peer.transfer.upload import history
 from peer.transfer.upload.history import ManifestHistory
+from peer.transfer.watching import settling
 
 FILES = 40
 WHOLE_BYTES = 40 * FILES
@@ -29,7 +35,7 @@ Answers = list[tuple[int, int]]
 class Lab:
     """Ann shares a folder, and each version is served only until the next one."""
 
-    def __init__(self, top: Path, cluster: CertifiedPeers, ann: Peer) -> None:
+    def __init__(self, top: Path, cluster: CertifiedPeers | None, ann: Peer) -> None:
         self.top, self.cluster, self.ann = top, cluster, ann
         self._shared, self._copies = None, 0
         (top / "folder").mkdir()
@@ -70,17 +76,7 @@ def bob(lab: Lab) -> Iterator[Peer]:
 
 @pytest.fixture
 def answers(monkeypatch: pytest.MonkeyPatch) -> Answers:
-    """The number of bases in each request for a manifest, and the bytes of its answer."""
-    seen: Answers = []
-    receive = connection.BorrowedConnection._receive_manifest
-
-    def counted(self, number, reply):
-        received = receive(self, number, reply)
-        seen.append((len(self._bases), len(received.data)))
-        return received
-
-    monkeypatch.setattr(connection.BorrowedConnection, "_receive_manifest", counted)
-    return seen
+    return received_manifests(monkeypatch)
 
 
 @pytest.mark.parametrize("is_far", [False, True])
@@ -98,6 +94,28 @@ def test_one_request_brings_the_difference_from_a_version_that_nobody_serves(
         lab.fetch(carol, first, first)
     assert answers[0] == (0, len(first.encode()))
     assert [(bases, size < 70) for bases, size in answers[1:]] == [(1, True)]
+
+
+@pytest.mark.full
+def test_a_watched_share_answers_from_versions_that_it_has_released(
+    tmp_path: Path, answers: Answers, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(history, "WHOLE_BYTES_MAX", 0)
+    monkeypatch.setattr(settling, "QUIET_S", 0.01)
+    trackers, published = MachineClient(), SimpleQueue()
+    with Peer(client=trackers, limits=QUICK) as ann, Peer(client=trackers, limits=QUICK) as bob:
+        lab = Lab(tmp_path, None, ann)
+        (tmp_path / "folder" / "notes").write_text("first")
+        ann.share(tmp_path / "folder", "folder", watch=True, on_published=published.put)
+        versions = [(first := lab.fetch(bob)).id]
+        for text in "second", "third":
+            (tmp_path / "saved").write_text(text)
+            (tmp_path / "saved").replace(tmp_path / "folder" / "notes")
+            versions.append(published.get(timeout=LIMIT_S).content)
+        for content in versions[:-1]:
+            ann.withdraw(content)
+        lab.fetch(bob, first)
+    assert answers[-1][1] < 70
 
 
 def test_a_receiver_passes_a_difference_on(lab: Lab, bob: Peer, answers: Answers) -> None:
@@ -151,6 +169,7 @@ def test_after_a_wrong_difference_the_whole_comes(
     assert [(bases, size > WHOLE_BYTES) for bases, size in answers[1:]] == [(1, False), (0, True)]
 
 
+@pytest.mark.full
 @pytest.mark.parametrize(("changed", "is_small"), [(1, True), (FILES, False)])
 def test_an_update_takes_the_peers_that_its_change_needs(
     lab: Lab, bob: Peer, changed: int, is_small: bool
