@@ -140,6 +140,10 @@ class Manifest:
         number = bisect_left(self.files, path, key=lambda entry: entry.path)
         return number if number < len(self.files) and self.files[number].path == path else None
 
+    def final(self) -> Manifest:
+        """Return the manifest with all its hashes. A subclass may learn those during a fetch."""
+        return self
+
     def hash_of(self, file: int, piece_of_file: int) -> bytes:
         """Return the SHA-256 of one piece, by file index and the position of the piece in that
         file."""

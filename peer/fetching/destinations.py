@@ -23,6 +23,7 @@ from peer.content.pieces import HASH_BYTES
 from peer.fetching.resolver import Resolver
 from peer.fetching.sources import Sources
 from peer.files.destination import INTO, Occupied, asked_name, check_kind, place_for
+from peer.files.hash_cache import CONTENT_BYTES_MIN
 from peer.files.local_copy import LocalCopy
 from peer.transfer.download.request import FetchRequest, Resolved, ResolvedRequest
 from tracker_raft.errors import BadRequest, P2PError
@@ -35,6 +36,8 @@ if TYPE_CHECKING:
 FRAME_BYTES_MAX: Final = 128
 """The most bytes that the manifest of a single file has besides its hashes."""
 ASK_S: Final = 2.0
+RECORDED_MANIFEST_BYTES: Final = 8 * 1024
+"""A first copy with a smaller manifest is not recorded for later updates, unless it is large."""
 
 
 class Destinations:
@@ -98,6 +101,23 @@ class Destinations:
                 f"directory now, which would replace that whole folder; nothing was fetched. Move "
                 f"{inside} away, and use -o {shlex.quote(f'{wanted.destination}/')} (dest)"
             )
+
+    def with_records(self, request: ResolvedRequest) -> ResolvedRequest:
+        """Return the request with what this user has recorded about its destination."""
+        place, options, record = request.destination, request.options, request.record
+        if request.follows:
+            options = replace(options, written=self.written(place))
+        is_large = record is not None and (
+            record.size >= CONTENT_BYTES_MIN or record.manifest_bytes >= RECORDED_MANIFEST_BYTES
+        )
+        is_stored = request.link or request.will_move or options.local is not None
+        if (options.update or is_large) and not is_stored:
+            with LATE_IMPORT:
+                from peer.files.inventory import Inventory
+            manifests = None if options.written is None else options.written.manifests
+            inventory = Inventory(place, verify=request.verify, manifests=manifests)
+            options = replace(options, inventory=inventory)
+        return replace(request, options=options)
 
     def written(self, place: Path) -> WrittenVersions:
         """Return the record of the versions that followers have written to ``place``."""

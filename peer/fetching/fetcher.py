@@ -141,13 +141,13 @@ class Fetcher:
     def _fetch(self, wanted: ResolvedRequest, found: Resolved) -> Fetched:
         """Bring one version to its destination, and serve it if the request seeds."""
         try:
+            request = self.destinations.with_records(wanted)
             if wanted.follows:
-                written = self.destinations.written(wanted.destination)
                 with LATE_IMPORT:
                     from peer.fetching.followed import obtain_followed
-                files, fetched = obtain_followed(self.sources, wanted, written, self._obtain)
+                files, fetched = obtain_followed(self.sources, request, self._obtain)
             else:
-                files, fetched = self._obtain(wanted)
+                files, fetched = self._obtain(request)
         except Occupied as error:
             if (explained := with_remedy(error, wanted)) is error:
                 raise
@@ -168,6 +168,8 @@ class Fetcher:
         copy = LocalCopy(path, request.content, request.record, request.stopped, request.progress)
         if request.options.local is None:  # an agent's own fetch goes to its store
             copy = replace(copy, published=partial(self.sources.manifest, request))
+        if request.options.update:
+            copy = replace(copy, inventory=request.options.inventory)
         repairs = 0
         while True:
             copy.wait_for_others()
@@ -175,7 +177,7 @@ class Fetcher:
                 raise Cancelled(f"cancelled; {path} was not created")
             if whole and (there := self._find(request, copy)) is not None:
                 return there
-            transfer = self.sources.choose(self._resuming(request))
+            transfer = self.sources.choose(self._resuming(self.sources.with_earlier(request)))
             try:
                 fetched = transfer.run()
             except BeingFetched:  # another fetch began a moment before
@@ -211,7 +213,8 @@ class Fetcher:
         None. Hard links to the store are not hashed."""
         if request.link and not request.verify and not request.seed:
             return self.sources.local.find_linked(request, copy)
-        return copy.find()
+        there = copy.find()
+        return None if there and self.sources.must_unlink(request) else there
 
     # -- requests without a destination -----------------------------------------------------------
 

@@ -8,12 +8,13 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
-from peer.content.manifest import Manifest, content_id
+from peer.content.manifest import Manifest
 from peer.fetching.sources import Sources
 from peer.files.destination import exists, explained, is_vacant
+from peer.files.inventory import Inventory
 from peer.files.keeping import recover
 from peer.files.listing import SourceFile
-from peer.files.scan import Scanned, scan
+from peer.files.scan import Scanned
 from peer.files.written import KnownFiles, WrittenVersions
 from peer.progress import Fetched
 from peer.transfer.download.request import ResolvedRequest
@@ -28,15 +29,16 @@ MANIFESTS_MAX = 5
 def obtain_followed(
     sources: Sources,
     request: ResolvedRequest,
-    written: WrittenVersions,
     obtain: Callable[[ResolvedRequest], tuple[Scanned | None, Fetched]],
 ) -> tuple[Scanned | None, Fetched]:
-    """Bring the content to a follower's destination with ``obtain``, unless it is there.
-    ``written`` is the record of that destination."""
-    place = request.destination
-    request = replace(request, options=replace(request.options, written=written))
+    """Bring the content to a follower's destination with ``obtain``, unless it is there. The
+    request has the records of that destination."""
+    place, written = request.destination, request.options.written
+    assert written is not None
     _recognise_earlier(sources, request, written)
     there = None if request.link else among_others(request, written)
+    if there is not None and sources.must_unlink(request):
+        there = None
     files, fetched = there or obtain(request)
     if fetched.already_there and files is not None:
         with explained(f"write {place}"):
@@ -57,11 +59,12 @@ def _recognise_earlier(
         if exists(place) and not is_vacant(place):
             found = sources.trackers.versions(request.record.name, deadline_s=ASK_S)
             earlier = [one for one in reversed(found) if one.content != request.content]
+    inventory = request.options.inventory or Inventory(place)
     contents = {bytes(one.content) for one in earlier}
     for piece_bytes in {one.piece_bytes for one in earlier}:
         with suppress(P2PError, OSError):
-            here = scan(place, piece_bytes=piece_bytes, progress=partial(_check_stop, request))
-            if content_id(here.manifest.encode()) in contents:
+            here = inventory.scan(piece_bytes, partial(_check_stop, request))
+            if here.manifest.id in contents:
                 written.add(here.manifest)
                 return
     for record in earlier[:MANIFESTS_MAX] if place.is_dir() else ():
@@ -87,7 +90,7 @@ def _manifest_of(
     )
 
 
-def _check_stop(request: ResolvedRequest, _done: int, _total: int) -> None:
+def _check_stop(request: ResolvedRequest, _done: int = 0, _total: int = 0) -> None:
     if request.stopped():
         raise LocalError("stopped")
 
@@ -97,22 +100,34 @@ def among_others(
 ) -> tuple[Scanned, Fetched] | None:
     """Return the version if the follower wrote it and it is intact, whatever lies beside it."""
     manifest, top = written.manifests.get(bytes(request.content)), request.destination
-    if manifest is None or (files := intact(manifest, top, request.stopped)) is None:
+    inventory = request.options.inventory
+    if manifest is None or inventory is None or not _has_rest(manifest, top):
         return None
-    return files, unmoved(top, request.content, manifest.size)
+    try:
+        if not inventory.holds(manifest, partial(_check_stop, request)):
+            return None
+    except LocalError:
+        return None
+    inventory.save(manifest)
+    return files_at(manifest, top), unmoved(top, request.content, manifest.size)
 
 
 def intact(manifest: Manifest, top: Path, stopped: Callable[[], bool]) -> Scanned | None:
     """Hash the files of ``manifest`` at ``top``, and return them unless one has changed."""
-    if top.is_symlink():
-        return None
     known = KnownFiles([manifest])
-    paths = [one.path for one in manifest.files] + [one.path for one in manifest.links]
-    if not all(not stopped() and known.has(path, top / path) for path in paths):
-        return None
-    if not all((top / path).is_dir() for path in manifest.directories) or not top.exists():
-        return None
-    return files_at(manifest, top)
+    paths = (one.path for one in manifest.files)
+    if _has_rest(manifest, top) and all(not stopped() and known.has(x, top / x) for x in paths):
+        return files_at(manifest, top)
+    return None
+
+
+def _has_rest(manifest: Manifest, top: Path) -> bool:
+    """Return whether ``top`` has the symlinks and the empty directories of ``manifest``."""
+    if top.is_symlink() or not top.exists():
+        return False
+    known = KnownFiles([manifest])
+    has_links = all(known.has(one.path, top / one.path) for one in manifest.links)
+    return has_links and all((top / path).is_dir() for path in manifest.directories)
 
 
 def files_at(manifest: Manifest, top: Path) -> Scanned:

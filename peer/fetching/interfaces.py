@@ -106,6 +106,9 @@ class HostSource(Protocol):
     ) -> tuple[Scanned, Fetched] | None:
         """Do what ``copy.find`` does, but hash no hard links to the store."""
 
+    def looks_linked(self, destination: Path) -> bool:
+        """Return whether the files at ``destination`` have the times that a store gives its own."""
+
     def path(self, request: ResolvedRequest, timeout_s: float) -> Path:
         """Return the path of a version in the store, as :meth:`peer.node.Peer.path` does."""
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -26,7 +27,7 @@ from peer.transfer.download.pool import PeerPool
 from peer.transfer.download.request import FetchRequest, ResolvedRequest
 from peer.transfer.download.time_limits import carried_over
 from peer.transfer.protocol.tls import PeerTls
-from tracker_raft.errors import BadRequest, Unavailable
+from tracker_raft.errors import BadRequest, P2PError, Unavailable
 from tracker_raft.protocol.commands import PeerRecord
 from tracker_raft.protocol.fields import LABEL_BYTES_MAX
 from tracker_raft.settings import Settings
@@ -35,6 +36,8 @@ from tracker_raft.support.structs import dataclass
 if TYPE_CHECKING:
     from peer.fetching.interfaces import HostRecords, HostSource, Origins, Transfer
 
+WHOLE_BYTES_MAX = 8 * 1024
+"""The difference from a smaller manifest would not pay for a question to the trackers."""
 NO_LINK = (
     "only files in the store of an agent can be hard-linked; nothing was fetched. Omit --link, or "
     "start an agent with 'p2p-cluster agent --detach' and omit --no-agent, --include, --seed, "
@@ -73,6 +76,26 @@ class Sources:
         if request.link and not request.offline:
             raise BadRequest(NO_LINK)
         return self.download(request, takes_turns)
+
+    def with_earlier(self, request: ResolvedRequest) -> ResolvedRequest:
+        """Add the versions that the destination has had to those that the new one may resemble."""
+        if (inventory := request.options.inventory) is None:
+            return request
+        earlier, here = inventory.versions, inventory.scanned
+        if not earlier and here and len(here.encode()) > WHOLE_BYTES_MAX and not request.offline:
+            with suppress(P2PError):  # peers must not learn the id of unpublished files
+                earlier = [here] if may_read(self.trackers, here.id) else []
+        options = replace(request.options, earlier=[*request.options.earlier, *earlier])
+        return replace(request, options=options)
+
+    def must_unlink(self, request: ResolvedRequest) -> bool:
+        """Return whether an update must copy a version that its destination has, because the files
+        are hard links to a store. An earlier fetch with ``link`` has made those."""
+        inventory = request.options.inventory
+        if inventory is None or not request.options.update or not inventory.has_second_names():
+            return False
+        can_fetch = not request.offline or self.host.has(request.content)
+        return can_fetch and self.local.looks_linked(request.destination)
 
     def list_files(self, request: ResolvedRequest) -> Manifest:
         """Return the manifest of the request's content, from the store or else from peers."""

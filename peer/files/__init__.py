@@ -32,6 +32,14 @@ These modules fetch:
    follower, which replaces only the files that :mod:`.written` recognises. :mod:`.read_gate`
    pauses uploads during the move.
 
+These modules let an update leave the unchanged files alone:
+
+1. :mod:`.update` compares the destination with the version, by a :mod:`.survey` of its entries.
+   :mod:`.differences` finds the smallest entry to replace, and :mod:`.turns` keeps two updates from
+   mixing their versions.
+2. :mod:`.inventory` knows the bytes of the files from their :mod:`.stamps`, and :mod:`.arrivals`
+   adds the new files to it.
+
 These modules share:
 
 1. :mod:`.listing` walks a path, and :mod:`.selection` and :mod:`.ignore_file` leave entries out.

@@ -5,6 +5,7 @@ Rules
 * Files that replace something are synced before they move, and their directory afterwards. So a
   power cut leaves old or new bytes. Other files are synced only on request, as with ``cp``.
 * They have the destination's rights before they move (:mod:`peer.files.kept_rights`).
+* An update leaves the files alone that are right already (:mod:`peer.files.update`).
 * Where a volume cannot really rename a directory, each file moves in its own step.
 * A command that is asked to stop must leave no mix of two versions. So callers move and settle
   inside :func:`~tracker_raft.support.system.stopping.finishing`.
@@ -15,7 +16,8 @@ from __future__ import annotations
 import logging
 import os
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
+from functools import cached_property
 from itertools import chain, islice
 from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO, Final
@@ -36,6 +38,9 @@ from tracker_raft.support.system.late_imports import LATE_IMPORT
 from tracker_raft.support.system.rights import rights_at
 
 if TYPE_CHECKING:
+    from peer.files.arrivals import Arrivals
+    from peer.files.inventory import Inventory, OnPiece
+    from peer.files.update import Update
     from peer.files.written import WrittenVersions
 
 SYNCED_ENTRIES_MAX: Final = 256
@@ -46,12 +51,13 @@ _log = logging.getLogger(__name__)
 
 
 class Delivery:
-    """The way of one content from ``partial`` to ``destination``. Call :meth:`prepare`,
-    :meth:`move` and :meth:`settle` in this order. They raise :class:`OSError` and
-    :class:`LocalError`.
+    """The way of one content from ``partial`` to ``destination``. Call :meth:`begin`,
+    :meth:`prepare`, :meth:`move` and :meth:`settle` in this order, and :meth:`end` in any case.
+    They raise :class:`OSError` and :class:`LocalError`.
 
-    ``source`` is the partial's path, or that of a single hard link beside it. The options are those
-    of :class:`~peer.files.store.PieceFiles`.
+    ``source`` is the partial's path, or that of a single hard link beside it. ``links`` says that
+    the files are hard links to a store, so that no old one stays. The other options are those of
+    :class:`~peer.files.store.PieceFiles`.
     """
 
     def __init__(
@@ -65,20 +71,60 @@ class Delivery:
         update: bool,
         durable: bool,
         written: WrittenVersions | None,
+        inventory: Inventory | None = None,
+        links: bool = False,
     ) -> None:
         self._partial, self._source, self._destination = partial, source, destination
         self._manifest, self._include, self._written = manifest, include, written
-        self._update, self._durable = update, durable
+        self._update, self._durable, self._links = update, durable, links
         self._volume = partial.volume
-        self._is_synced = self._old_is_left = self._by_file = False
+        self._is_synced = self._old_is_left = self._has_moved = False
         self._rights: KeptRights | None = None
+        self.inventory = None if links else inventory
+        self.changes: Update | None = None
+        """The comparison with the files that are replaced, if there are any."""
+        self._arrivals: Arrivals | None = None
+        self._held = ExitStack()
 
-    def begin(self) -> None:
-        """Clear up after a killed follower. Call it before the free space is checked."""
+    def begin(self, on_piece: OnPiece) -> None:
+        """Clear up after a killed follower, and narrow the partial to what the destination lacks.
+        Call it before the free space is checked. ``on_piece`` may raise to end the hashing."""
         if self._written is not None:
             with LATE_IMPORT:
                 from peer.files.keeping import clear_killed_switch  # only followers load it
             clear_killed_switch(self._destination, self._manifest, self._written)
+        if self._replaces() and not self._links:
+            self._compare(on_piece)
+        if self.inventory is not None:
+            with LATE_IMPORT:
+                from peer.files.arrivals import Arrivals  # a small first copy needs none
+            self._arrivals = Arrivals(self.inventory)
+
+    def _compare(self, on_piece: OnPiece) -> None:
+        with LATE_IMPORT:
+            from peer.files.inventory import Inventory
+            from peer.files.update import Update
+        written = self._written
+        self.inventory = self.inventory or Inventory(
+            self._destination, manifests=None if written is None else written.manifests
+        )
+        self.changes = Update(
+            *(self.inventory, self._partial, self._manifest),
+            include=self._include,
+            written=written,
+            by_file=self._by_file,
+        )
+        self._partial.narrow(self.changes.begin(on_piece))
+
+    @cached_property
+    def _by_file(self) -> bool:
+        is_doubtful = self._manifest.kind is Kind.TREE and not self._volume.is_plain
+        return is_doubtful and not moves_directories(self._source.parent)
+
+    def verified(self, file: int, status: os.stat_result) -> None:
+        """Note the status in which a file of the partial is right. Any thread may call it."""
+        if self._arrivals is not None:
+            self._arrivals.verified(self._manifest.files[file].path, status)
 
     def syncs(self) -> bool:
         """Return whether the files must be on disk before they move."""
@@ -87,19 +133,35 @@ class Delivery:
     def _replaces(self) -> bool:
         return self._update and exists(self._destination) and not is_vacant(self._destination)
 
-    def prepare(self, confirm: Callable[[], object]) -> None:
-        """Sync the files and give them their rights. ``confirm`` may raise. It is called after the
-        sync, which can take minutes."""
+    def prepare(self, confirm: Callable[[], object], on_piece: OnPiece) -> None:
+        """Sync the files and give them their rights. ``confirm`` is called after the sync, which
+        can take minutes, and ``on_piece`` during any later wait. Both may raise."""
+        self._manifest = self._manifest.final()
         self._sync_once()
         failpoints.reach("finish.synced")
         confirm()
         self._sync_once()  # the destination may have appeared meanwhile
+        is_tree = self._manifest.kind is Kind.TREE
+        if is_tree and self._update and exists(self._destination):
+            with LATE_IMPORT:
+                from peer.files.turns import turn_at
+            self._held.enter_context(turn_at(self._destination, on_piece))
         if self._update:
-            check_at_the_end(self._destination, tree=self._manifest.kind is Kind.TREE)
+            check_at_the_end(self._destination, tree=is_tree)
+        if self.changes is not None and self._arrivals is not None:
+            self._complete(self.changes, self._arrivals, on_piece)
         if self._source == self._partial.path:
             self._give_rights()
-        if self._manifest.kind is Kind.TREE and not self._volume.is_plain:
-            self._by_file = not moves_directories(self._source.parent)
+        if self._arrivals is not None:
+            self._arrivals.before_move(is_update=self._update)
+
+    def _complete(self, changes: Update, arrivals: Arrivals, on_piece: OnPiece) -> None:
+        directories = changes.complete(self._manifest, on_piece)
+        failpoints.reach("update.linked")
+        arrivals.keep_only(changes.arriving)
+        for path in changes.arriving:
+            arrivals.set_time(path, self._partial.path_of(path), changes.old_time(path))
+        self._sync(chain(directories, changes.not_synced()), may_be_gone=True)
 
     def sync_ahead(self) -> None:
         """Do the long part of the sync now, so that the caller's last check of the files can come
@@ -118,14 +180,15 @@ class Delivery:
         files = (one.path for one in files_below(top) if one.is_file(follow_symlinks=False))
         return chain(files, directories_below(top))
 
-    def _sync(self, places: Iterable[str]) -> None:
+    def _sync(self, places: Iterable[str], *, may_be_gone: bool = False) -> None:
         first = [*islice(places := iter(places), SYNCED_ENTRIES_MAX + 1)]
         is_many = len(first) > SYNCED_ENTRIES_MAX
         if is_many and self._volume.is_plain and syncs_as_a_whole(str(self._source)):
             syscalls.sync_file_system(self._source)
         else:
             for place in chain(first, places):
-                sync_path(place)
+                with suppress(*[FileNotFoundError, PermissionError] * may_be_gone):
+                    sync_path(place)
 
     def _give_rights(self) -> None:
         old = rights_at(self._destination, has_acls=self._volume.has_acls)
@@ -144,14 +207,27 @@ class Delivery:
     def move(self) -> None:
         """Give the files their final names."""
         source, final, durable = self._source, self._destination, self._is_synced
-        how = {"durable": durable, "by_file": self._by_file}
+        changes, by_file = self.changes, self._by_file
         if self._written is None:
-            left = deliver(source, final, self._include, update=self._update, **how)
+            left = deliver(
+                *(source, final, self._include),
+                update=self._update,
+                durable=durable,
+                by_file=by_file,
+                steps=None if changes is None else changes.steps,
+            )
         else:
             with LATE_IMPORT:
                 from peer.files.keeping import deliver_keeping
-            left = deliver_keeping(source, final, self._manifest, self._written, **how)
-        self._old_is_left = left
+            left = deliver_keeping(
+                *(source, final, self._manifest, self._written),
+                durable=durable,
+                by_file=by_file,
+                step="" if changes is None else changes.only_step,
+                staying=() if changes is None else changes.staying,
+                inventory=self.inventory,
+            )
+        self._old_is_left, self._has_moved = left, True
         failpoints.reach("finish.moved")
 
     def settle(self) -> None:
@@ -174,6 +250,16 @@ class Delivery:
         if source.parent == final:  # programs would take them for files of the version
             remove_leftovers(final)
         failpoints.reach("finish.cleared")
+        if self.changes is not None:
+            self.changes.restamp_linked()
+        if self._arrivals is not None:
+            self._arrivals.record(self._manifest, is_update=self._update, is_synced=self._is_synced)
+
+    def end(self) -> None:
+        """Let the next update have its turn. It raises nothing."""
+        with self._held:
+            if self.changes is not None and not self._has_moved:
+                self.changes.unlink()
 
 
 @contextmanager

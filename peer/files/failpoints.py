@@ -33,6 +33,7 @@ PIECE: Final = (
     "piece.told",  # counted as verified
 )
 MERGE: Final = ("merge.moved",)  # one entry that --include selects has its final name
+UPDATE: Final = ("update.linked",)  # the partial has hard links to the files that stay
 STORE: Final = (
     "store.removed",  # a content has left the store, its files are there
     "store.unlinked",  # one of its files is gone
@@ -41,7 +42,7 @@ STORE: Final = (
     "store.complete",  # all were
     "store.stored",  # the content is in the store
 )
-NAMES: Final = (*FETCH, *PIECE, *MERGE, *STORE)
+NAMES: Final = (*FETCH, *PIECE, *MERGE, *UPDATE, *STORE)
 
 _lock = threading.Lock()
 _name, _, _count = os.environ.get(ENVIRONMENT, "").partition(":")

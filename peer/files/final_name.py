@@ -24,9 +24,8 @@ from peer.files.destination import (
 from peer.files.removal import make_writable, remove
 from tracker_raft.errors import LocalError
 from tracker_raft.support.system import syscalls
+from tracker_raft.support.system.syscalls import RENAME_EXCHANGE, RENAME_NOREPLACE
 
-RENAME_NOREPLACE = 1
-RENAME_EXCHANGE = 2
 _UNSUPPORTED = (errno.ENOSYS, errno.EINVAL, errno.EOPNOTSUPP)
 KEPT = ("lost+found",)
 """The entries of a mounted volume that an update never removes."""

@@ -23,7 +23,8 @@ corrects the cache.
 
 Layout: a line with the version, the SHA-256 of the rest, and one msgpack map: ``top``, and
 ``files``: from the path inside the tree to stamps and joined hashes. The piece size follows from
-the number of hashes, except for a single piece, whose hash does not depend on it.
+the number of hashes, except for a single piece, whose hash does not depend on it. The
+destinations of fetches have files here too, with another map (:mod:`peer.files.inventory`).
 """
 
 from __future__ import annotations
@@ -67,6 +68,7 @@ YOUNG_COARSE_NS = 3_000_000_000
 YOUNG_NS = 100_000_000
 
 _STAMPS = struct.Struct(">QqqQQ")
+STAMPS_BYTES = _STAMPS.size
 LOOKUPS = {"hit": 0, "miss": 0}
 """The cache hits and misses of this process, for metrics. With several threads they are
 approximate."""
@@ -91,9 +93,20 @@ def _wrapped(time_ns: int) -> int:
     return (time_ns + 2**63) % 2**64 - 2**63
 
 
+def size_in(stamps: bytes) -> int:
+    return int(_STAMPS.unpack(stamps)[0])
+
+
+def modification_time_in(stamps: bytes) -> int:
+    return int(_STAMPS.unpack(stamps)[1])
+
+
+def change_time_in(stamps: bytes) -> int:
+    return int(_STAMPS.unpack(stamps)[2])
+
+
 def same_but_change_time(one: bytes, other: bytes) -> bool:
-    first, second = _STAMPS.unpack(one), _STAMPS.unpack(other)
-    return first[:2] == second[:2] and first[3:] == second[3:]
+    return one[:16] == other[:16] and one[24:] == other[24:]
 
 
 def is_settled(stamps: bytes, now_ns: int) -> bool:
@@ -206,7 +219,7 @@ class HashCache:
         if rehash:
             with contextlib.suppress(OSError):  # a read-only folder is not ours
                 self._place(top).unlink(missing_ok=True)
-        files = {} if rehash else self._read(top)
+        files = {} if rehash else self.read(top)
         return Remembered(files, piece_bytes, self._now_ns())
 
     def keep(
@@ -221,15 +234,18 @@ class HashCache:
             for path, stamps, hashes in files
             if is_settled(stamps, remembered.read_from_ns)
         }
-        place = self._place(top)
+        if settled != remembered.files:
+            self.write(top, settled)
+        elif settled:
+            with contextlib.suppress(OSError):
+                os.utime(self._place(top))  # mark it as recently used
+
+    def write(self, top: str, files: dict[str, Any]) -> None:
+        """Replace the map that is kept for ``top``. Disk errors are not raised."""
         try:
-            if settled == remembered.files:
-                if settled:
-                    os.utime(place)  # mark it as recently used
-                return
             self.folder.mkdir(mode=0o700, parents=True, exist_ok=True)
             with _own_folder(self.folder) as folder:
-                _write(folder, place, _encode(top, settled))
+                _write(folder, self._place(top), _encode(top, files))
             self._prune()
         except OSError as error:
             _log.info("hashes of %s are not remembered: %s", top, error)
@@ -237,7 +253,8 @@ class HashCache:
     def _place(self, top: str) -> Path:
         return self.folder / (hashlib.sha256(os.fsencode(top)).hexdigest()[:32] + SUFFIX)
 
-    def _read(self, top: str) -> dict[str, bytes]:
+    def read(self, top: str) -> dict[str, Any]:
+        """Return the map that is kept for ``top``, or an empty one."""
         place = self._place(top)
         try:
             data = _read_own(place)

@@ -5,8 +5,9 @@ Rules
 * A file is replaced or removed only if its bytes are those of a recorded version
   (:mod:`peer.files.written`). Everything else is foreign.
 * A foreign entry stays where it is. If the version needs its path, it is renamed to ``NAME.kept``.
-* A directory without foreign entries is exchanged in one step. Otherwise each file is replaced in
-  its own step, and the files that the version lacks go last.
+* In a directory without foreign entries, one step makes all changes (:mod:`peer.files.update`).
+  Otherwise each file is replaced in its own step, and the files that the version lacks go last.
+* An entry of the new version that the partial lacks is one that stays.
 * The exchange uses a name that no fetch clears, because a foreign file may appear just before it.
   The next delivery empties what a kill has left there, by the same rules.
 """
@@ -16,7 +17,9 @@ from __future__ import annotations
 import itertools
 import logging
 import os
-from contextlib import suppress
+import stat
+from collections.abc import Container
+from contextlib import nullcontext, suppress
 from pathlib import Path
 
 from peer.content.manifest import Manifest
@@ -29,15 +32,17 @@ from peer.files.destination import (
     is_partial,
     must_stay,
 )
-from peer.files.final_name import RENAME_EXCHANGE, give_name
+from peer.files.final_name import give_name
+from peer.files.inventory import Inventory
 from peer.files.leftovers import owner_of
 from peer.files.open_files import sync_name, sync_path
 from peer.files.partial import is_held
 from peer.files.removal import make_writable, writable
 from peer.files.volume import volume_at
-from peer.files.written import KnownFiles, WrittenVersions
+from peer.files.written import KnownFiles, WrittenVersions, is_listed, paths_of
 from tracker_raft.support.output.last_resort import always_heard
 from tracker_raft.support.system import syscalls
+from tracker_raft.support.system.syscalls import RENAME_EXCHANGE, RENAME_NOREPLACE
 
 _log = always_heard(logging.getLogger(__name__))
 
@@ -50,16 +55,23 @@ def deliver_keeping(
     *,
     durable: bool,
     by_file: bool = False,
+    step: str | None = "",
+    staying: Container[str] = (),
+    inventory: Inventory | None = None,
 ) -> bool:
     """Move ``part`` to ``destination``, and return whether something is left at ``part``.
-    ``by_file`` is that of :func:`give_name`. Raises :class:`OSError` and :class:`LocalError`."""
+    Raises :class:`OSError` and :class:`LocalError`.
+
+    ``by_file`` is that of :func:`give_name`. ``step`` is the entry that holds all changes, or None
+    if each must be made by itself. The files ``staying`` have just been compared.
+    """
     written.load()
     written.add(manifest)
-    switch = _Switch(destination, written, manifest)
+    switch = _Switch(destination, written, manifest, staying, inventory)
     switch.recover()
-    if not by_file and switch.exchange(part):
+    if not by_file and step is not None and switch.exchange(part, step):
         if durable:
-            sync_name(destination)
+            sync_name(destination / step)
         switch.clear_spare()
     else:
         switch.merge(part, "", by_file)
@@ -96,11 +108,17 @@ class _Switch:
     """One switch of a follower's destination to a new version. Paths are relative to the
     destination, which is ``""``."""
 
-    def __init__(self, destination: Path, written: WrittenVersions, new: Manifest) -> None:
+    def __init__(
+        self,
+        destination: Path,
+        written: WrittenVersions,
+        new: Manifest,
+        staying: Container[str] = (),
+        inventory: Inventory | None = None,
+    ) -> None:
         self._top, self._new = destination, new
-        self._known = KnownFiles(written.manifests.values())
-        self._new_directories = KnownFiles([new]).directories
-        self._new_links = {link.path for link in new.links}
+        self._staying, self._inventory = staying, inventory
+        self._known = KnownFiles(written.manifests.values(), inventory)
         self._spare = _spare_of(destination)
         self.changed: set[Path] = set()
 
@@ -125,19 +143,31 @@ class _Switch:
                 "this user cannot remove the old files in %s; ask their owner", self._spare
             )
 
-    def exchange(self, part: Path) -> bool:
-        """Replace the whole directory in one step, and return whether that was possible."""
-        top = self._top
+    def exchange(self, part: Path, path: str) -> bool:
+        """Replace, add or remove the entry ``path`` in one step, and return whether that was
+        possible. The old entry is then at the same path in the spare directory."""
+        top, new, old = self._top, self._spare / path, self._top / path
         if not (is_directory(part) and is_directory(top)) or must_stay(top):
             return False
-        if part.parent == top or exists(self._spare) or not self._is_all_known(""):
+        if part.parent == top or exists(self._spare):
+            return False
+        if exists(old) and not self._is_all_known(path):
             return False
         part.rename(self._spare)
         try:
-            syscalls.rename_with_flags(self._spare, top, RENAME_EXCHANGE)
+            with writable(old.parent) if path else nullcontext():
+                if path:
+                    make_writable(old)  # a directory that moves has its ".." rewritten
+                if not exists(new):
+                    syscalls.rename_with_flags(old, new, RENAME_NOREPLACE)
+                else:
+                    flags = RENAME_EXCHANGE if exists(old) else RENAME_NOREPLACE
+                    syscalls.rename_with_flags(new, old, flags)
         except OSError:
             self._spare.rename(part)
             return False
+        if self._inventory is not None:
+            self._inventory.restamp(path, new)
         failpoints.reach("merge.moved")
         return True
 
@@ -148,7 +178,7 @@ class _Switch:
             make_writable(target)
             names = sorted(one.name for one in source.iterdir())
             listed = {one.name for one in target.iterdir()}
-            lacking = listed.difference(names)
+            lacking = {one for one in listed - {*names} if not self._is_needed(_join(path, one))}
             spellings = {folded(name): name for name in lacking}
             for name in names:
                 old = spellings.get(folded(name))
@@ -161,6 +191,8 @@ class _Switch:
             for name in lacking:
                 self._prune(target / name, _join(path, name))
             self.changed.add(target)
+            return
+        if _is_second_name(source, target):
             return
         if not is_directory(source) and self._known.has(path, target):
             source.replace(target)
@@ -180,8 +212,7 @@ class _Switch:
     def prune_lacking(self) -> None:
         """Remove the entries that the follower wrote and that the new version lacks. A volume that
         ignores case may list a needed entry in the spelling of an earlier version."""
-        needed = (*self._new_directories, *self._new_links, *(one.path for one in self._new.files))
-        names = {folded(path): path.rpartition("/")[2] for path in needed}
+        names = {folded(path): path.rpartition("/")[2] for path in paths_of(self._new)}
 
         def visit(as_listed: str, as_needed: str) -> None:
             place = self._top / as_listed
@@ -199,9 +230,7 @@ class _Switch:
         visit("", "")
 
     def _is_needed(self, path: str) -> bool:
-        if path in self._new_directories or path in self._new_links:
-            return True
-        return self._new.number_of(path) is not None
+        return path in self._staying or is_listed(self._new, path)
 
     def _is_all_known(self, path: str) -> bool:
         place = self._top / path
@@ -210,7 +239,8 @@ class _Switch:
         if not self._known.has_directory(path, place) or os.path.ismount(place):
             return False
         try:
-            return all(self._is_all_known(_join(path, one.name)) for one in place.iterdir())
+            paths = (_join(path, name) for name in os.listdir(place))  # noqa: PTH208
+            return all(one in self._staying or self._is_all_known(one) for one in paths)
         except OSError:
             return False
 
@@ -221,8 +251,12 @@ class _Switch:
                 place.unlink(missing_ok=True)
         elif self._known.has_directory(path, place) and not is_partial(place.name):
             with writable(place):
-                for one in [*place.iterdir()]:
-                    self._prune(one, _join(path, one.name))
+                top = self._top / path if place.is_relative_to(self._spare) else None
+                for name in os.listdir(place):  # noqa: PTH208
+                    if top is not None and _is_second_name(f"{place}/{name}", f"{top}/{name}"):
+                        os.unlink(f"{place}/{name}")  # noqa: PTH108
+                    else:
+                        self._prune(place / name, _join(path, name))
             with suppress(OSError):  # it holds foreign entries
                 place.rmdir()
 
@@ -252,6 +286,16 @@ class _Switch:
             f"somebody has made or edited {str(target)!r}, and follow needs its path; it is now "
             f"{str(aside)!r}",
         )
+
+
+def _is_second_name(one: str | Path, other: str | Path) -> bool:
+    """Return whether two different entries are hard links to one file."""
+    try:
+        status = os.lstat(one)
+        is_linked = status.st_nlink > 1 and stat.S_ISREG(status.st_mode)
+        return is_linked and os.path.samestat(status, os.lstat(other))
+    except OSError:
+        return False
 
 
 def _join(directory: str, name: str) -> str:

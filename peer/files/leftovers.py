@@ -25,10 +25,10 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from peer.content.manifest import Kind, Manifest
 from peer.content.ranges import Ranges
-from peer.files.destination import FreeBytes, part_path, partials_at, space_of
+from peer.files.destination import FreeBytes, is_directory, part_path, partials_at, space_of
 from peer.files.final_name import move_to_new
 from peer.files.partial import Partial, allocated_bytes, if_abandoned, is_held, remove_left
-from peer.files.removal import remove
+from peer.files.removal import files_below, make_writable, remove
 from peer.files.touches import Touches
 from peer.files.volume import Volume, lacks_inodes, volume_at
 from tracker_raft.errors import LocalError
@@ -123,6 +123,20 @@ def remove_leftovers(destination: Path) -> None:
     """Remove the abandoned partials of ``destination``. It raises nothing."""
     for left in _abandoned(destination):
         remove_left(left)
+
+
+def drop_links(destination: Path) -> bool:
+    """Remove the hard links from the abandoned partials of ``destination``, and return whether
+    there were any. No fetch resumes such a file. It raises nothing."""
+    has_dropped = False
+    for left in filter(is_directory, _abandoned(destination)):
+        with if_abandoned(left) as is_abandoned:
+            for entry in files_below(str(left)) if is_abandoned else ():
+                with suppress(OSError):
+                    if entry.stat(follow_symlinks=False).st_nlink > 1:
+                        make_writable(Path(entry.path).parent)
+                        has_dropped |= remove(entry.path)
+    return has_dropped
 
 
 def pass_on(old: Path, new: Path) -> bool:

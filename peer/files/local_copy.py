@@ -9,6 +9,7 @@ import threading
 from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from peer.content.manifest import Manifest, content_id
 from peer.files.destination import part_path
@@ -21,6 +22,9 @@ from tracker_raft.errors import LocalError, P2PError
 from tracker_raft.protocol.commands import ContentId, FileRecord
 from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system import real_time as time
+
+if TYPE_CHECKING:
+    from peer.files.inventory import Inventory
 
 OTHERS_POLL_S = 0.2
 SCANS_MAX = 3
@@ -42,6 +46,8 @@ class LocalCopy:
     published: Callable[[], Manifest] | None = None
     """A function that gets the content's manifest. It is needed only on a volume that does not show
     which files are executable."""
+    inventory: Inventory | None = None
+    """What is known about the files at the path, for an update. It spares them the hashing."""
 
     def find(self) -> tuple[Scanned, Fetched] | None:
         """Hash what is at the path. If it is the wanted content, return its scan and the result of
@@ -52,6 +58,8 @@ class LocalCopy:
             return None
         if (part := existing_partial(part_path(self.path, self.content))) is not None:
             remove_left(part)
+        if self.inventory is not None:
+            self.inventory.save(there.manifest)
         size, seconds = there.manifest.size, time.monotonic() - started_s
         return there, Fetched(
             self.path,
@@ -81,7 +89,7 @@ class LocalCopy:
         try:
             if record is not None and path.is_file() and path.stat().st_size != record.size:
                 return None  # the size tells, without reading it
-            if not path.exists():
+            if not path.exists() or (self.inventory and self.inventory.has_other(self.content)):
                 return None
             try:
                 return self._scan_untouched()
@@ -95,7 +103,10 @@ class LocalCopy:
 
     def _scan_untouched(self) -> Scanned | None:
         for _ in range(SCANS_MAX):
-            scanned = scan(self.path, piece_bytes=self._piece_bytes, progress=self._hashed)
+            if self.inventory is None:
+                scanned = scan(self.path, piece_bytes=self._piece_bytes, progress=self._hashed)
+            else:
+                scanned = self.inventory.scan(self._piece_bytes, self._hashed)
             found = self._if_content(scanned)
             if found is None or _is_untouched(found):  # else a file may have changed since
                 return found

@@ -15,6 +15,7 @@ import contextlib
 import os
 from collections.abc import Sequence
 from pathlib import Path
+from typing import NamedTuple
 
 from peer.content.file_filter import split_patterns
 from peer.files import failpoints
@@ -27,6 +28,15 @@ from peer.files.selection import Selection
 from tracker_raft.errors import LocalError
 
 
+class Steps(NamedTuple):
+    """The entries that an update moves, each with all that is below it."""
+
+    new: list[str]
+    """The entries of the partial."""
+    old: set[str]
+    """The entries of the destination that are replaced or removed."""
+
+
 def deliver(
     part: Path,
     destination: Path,
@@ -35,22 +45,23 @@ def deliver(
     update: bool,
     durable: bool,
     by_file: bool = False,
+    steps: Steps | None = None,
 ) -> bool:
     """Move the fetched entries in ``part``, which match ``include``, to ``destination``.
 
     It works as :func:`give_name` does, and returns whether something is left at ``part``.
     ``durable`` syncs the directories that change in place. A warning names the files that were
-    deleted.
+    deleted. ``steps`` says what to move if ``part`` lacks the files that stay.
     """
     if not (update and is_directory(destination)):
         return give_name(part, destination, update=update, by_file=by_file)
-    if not include:
-        return _replace_whole(part, destination, by_file)
     selection = Selection(*split_patterns(include))
-    old, has_others = _survey(destination, selection)
-    if not has_others:
+    if steps is None and include:
+        old, has_others = _survey(destination, selection)
+        steps = Steps(_arrivals(part, destination, selection), old) if has_others else None
+    if steps is None or steps.new == [""]:
         return _replace_whole(part, destination, by_file)
-    new = _arrivals(part, destination, selection)
+    new, old = steps
     gone = old.difference(new)
     deleted = deleted_by(part, destination, only=old)
     changed = {(destination / path).parent for path in (*new, *gone)}
@@ -58,10 +69,10 @@ def deliver(
         for directory in sorted(changed):
             modes.enter_context(writable(directory))
         if clear_respelled(destination, new, old):
-            _remove_all(destination, gone)
+            _remove_all(part, destination, gone, by_file)
             gone = set()
-        _exchange(part, destination, selection, new, by_file)
-        _remove_all(destination, gone)
+        _exchange(part, destination, selection, steps, by_file)
+        _remove_all(part, destination, gone, by_file)
     announce(destination, deleted)
     if durable:
         for directory in changed:
@@ -69,17 +80,35 @@ def deliver(
     return True
 
 
+def selected_entries(
+    part: Path | None, destination: Path, include: Sequence[str]
+) -> set[str] | None:
+    """Return the entries that an update with ``include`` replaces, adds or removes, each in one
+    step. None means the whole directory. Without ``part``, the added ones are left out."""
+    selection = Selection(*split_patterns(include))
+    old, has_others = _survey(destination, selection)
+    if not has_others:
+        return None
+    return old if part is None else old.union(_arrivals(part, destination, selection))
+
+
 def _exchange(
-    part: Path, destination: Path, selection: Selection, new: list[str], by_file: bool
+    part: Path, destination: Path, selection: Selection, steps: Steps, by_file: bool
 ) -> None:
-    for path in sorted(new, reverse=True):  # replacing "a" may use the name "a.old" in the partial
+    # Replacing "a" may use the name "a.old" in the partial.
+    for path in sorted(steps.new, reverse=True):
         make_writable(destination / path)  # a directory that moves has its ".." rewritten
-        give_name(part / path, destination / path, update=selection.takes(path), by_file=by_file)
+        replaces = path in steps.old or selection.takes(path)
+        give_name(part / path, destination / path, update=replaces, by_file=by_file)
         failpoints.reach("merge.moved")
 
 
-def _remove_all(destination: Path, gone: set[str]) -> None:
+def _remove_all(part: Path, destination: Path, gone: set[str], by_file: bool) -> None:
     for path in sorted(gone):
+        if not by_file and is_directory(destination / path):  # so that it goes in one step
+            make_writable(destination / path)
+            with contextlib.suppress(OSError):
+                (destination / path).rename(part / os.urandom(8).hex())
         if not remove(destination / path):
             raise LocalError(
                 f"{destination / path} is not in this version and cannot be removed; delete it "

@@ -47,16 +47,17 @@ def _mounts() -> dict[bytes, bytes]:
 def keeps_modes(path: str) -> bool:
     """Return whether the file system of ``path`` is sure to store Unix modes. FAT, NTFS and SMB do
     not, and FUSE mounts may not. This writes nothing, so it also suits a shared directory."""
-    return _kind_at(path) not in NO_MODES + MAYBE_NO_MODES
+    return kind_at(path) not in NO_MODES + MAYBE_NO_MODES
 
 
 def syncs_as_a_whole(path: str) -> bool:
     """Return whether one sync of the file system of ``path`` covers all its files. That of a FUSE
     mount does not reach the program behind it."""
-    return _kind_at(path) not in (b"fuse", b"fuseblk")
+    return kind_at(path) not in (b"fuse", b"fuseblk")
 
 
-def _kind_at(path: str) -> bytes:
+def kind_at(path: str) -> bytes:
+    """Return the type of the file system that has the entry ``path``, if the system tells."""
     place, mounts = os.fsencode(os.path.realpath(path)), _mounts()
     above = [point for point in mounts if place.startswith(point.rstrip(b"/") + b"/")]
     return mounts[max(above, key=len)].partition(b".")[0] if above else b""

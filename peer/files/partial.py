@@ -57,7 +57,7 @@ class Partial:
         self._part = part
         self._final = final
         self._manifest = manifest
-        self._selected = selected
+        self.selected = selected
         self._tree = manifest.kind is Kind.TREE
         self._fd = -1
         self._user = volume.owner
@@ -71,6 +71,11 @@ class Partial:
     @property
     def final(self) -> Path:
         return self._final
+
+    def narrow(self, selected: FileSelection) -> None:
+        """Hold only ``selected``, because the destination has the rest."""
+        self.selected = selected
+        vars(self).pop("directories", None)
 
     def path_of(self, path: str) -> str:
         """Return where the entry with this path in the manifest is written."""
@@ -221,9 +226,9 @@ class Partial:
     def check_symlinks(self) -> None:
         """Raise :class:`LocalError` if the version has symlinks, and the volume cannot hold them.
         Call it before :meth:`prepare`, which removes the one that is tried."""
-        if not self._selected.links:
+        if not self.selected.links:
             return
-        first = self._selected.links[0]
+        first = self.selected.links[0]
         try:
             os.symlink(first.target, self.path_of(os.urandom(4).hex()))
         except OSError as error:
@@ -240,13 +245,13 @@ class Partial:
         rename."""
         if not self._tree:
             return
-        for file in self._selected.files:
+        for file in self.selected.files:
             entry = self._manifest.files[file]
             if not entry.size:
                 os.close(self.create(entry, os.O_WRONLY | os.O_TRUNC))
                 if not self.volume.writes_in_place:  # this waits until the volume has stored it
                     os.close(os.open(self.path_of(entry.path), os.O_RDONLY | os.O_CLOEXEC))
-        for link in self._selected.links:
+        for link in self.selected.links:
             os.symlink(link.target, f"{self._part}/{link.path}")
 
     def publish(self) -> None:
@@ -265,8 +270,9 @@ class Partial:
         return os.open(self._part, flags | os.O_NOFOLLOW | os.O_CLOEXEC)
 
     @cached_property
-    def _directories(self) -> set[str]:
-        selected = self._selected
+    def directories(self) -> set[str]:
+        """All directories below the top."""
+        selected = self.selected
         paths = [self._manifest.files[file].path for file in selected.files]
         paths += [link.path for link in selected.links]
         return parents_of([*paths, *selected.directories]).union(selected.directories)
@@ -276,12 +282,12 @@ class Partial:
         """The number of files, links and directories in the complete download."""
         if not self._tree:
             return 1
-        return 1 + len(self._selected.files) + len(self._selected.links) + len(self._directories)
+        return 1 + len(self.selected.files) + len(self.selected.links) + len(self.directories)
 
     def prepare(self, on_kept: OnKept = lambda file, status: None) -> None:
         """Remove what does not belong in the unfinished download, and then create its directories.
         ``on_kept`` gets each file that stays, by number."""
-        manifest, selected = self._manifest, self._selected
+        manifest, selected = self._manifest, self.selected
         if not self._tree:
             entry = manifest.files[0]
             if self.volume.writes_in_place and os.fstat(self._fd).st_size > entry.size:
@@ -289,14 +295,17 @@ class Partial:
             self._set_mode(self._fd, _with_executable(os.fstat(self._fd), entry.executable))
             on_kept(0, os.fstat(self._fd) if self.volume.is_plain else os.lstat(self._part))
             return
-        directories = self._directories
+        directories = self.directories
         files = {manifest.files[file].path: file for file in selected.files}
         self._clear(files, directories, on_kept)
         self._was_open = False  # what others could reach is gone
         # A parent sorts before its entries.
         for directory in sorted(directories):
             with contextlib.suppress(FileExistsError):
-                os.mkdir(self.path_of(directory), self._new_mode(directory, is_directory=True))
+                self.make_directory(directory)
+
+    def make_directory(self, path: str) -> None:
+        os.mkdir(self.path_of(path), self._new_mode(path, is_directory=True))
 
     def check_complete(self, is_in_doubt: Callable[[int, os.stat_result], bool]) -> list[int]:
         """Clean up as :meth:`prepare` does, and check that every file has its size. Return the
@@ -315,7 +324,7 @@ class Partial:
             self.prepare(on_kept)
         except FileNotFoundError:
             raise self.changed("something was removed") from None
-        for file in self._selected.files:
+        for file in self.selected.files:
             if files[file].size and not has_its_size[file]:
                 raise self.changed(
                     f"{files[file].path or 'the file'} is missing or has another size"

@@ -9,6 +9,8 @@ Rules
 * Nothing is written unless its hash matches the manifest.
 * The pieces of an interrupted fetch are hashed again and used (:mod:`peer.files.resume`).
   Everything else in the partial is removed.
+* The files that an update leaves alone are not in the partial. Their pieces count as present, and
+  are served from the destination.
 * Nothing is written outside the partial: its directories are created here, and links are not
   followed.
 * Only :meth:`PieceFiles.finish` creates empty files, links and the final name. It first hashes
@@ -82,6 +84,7 @@ from tracker_raft.support.system.syscalls import release, reserve
 
 if TYPE_CHECKING:
     from peer.files.carrying import Carried
+    from peer.files.inventory import Inventory
     from peer.files.written import WrittenVersions
 
 FEW_FILES = 1000
@@ -116,18 +119,20 @@ class PieceFiles(Movable):
         verify: bool = False,
         written: WrittenVersions | None = None,
         relay: Relay | None = None,
+        inventory: Inventory | None = None,
     ) -> None:
         """Create the partial, which holds the pieces until the end, or resume that of an earlier
         fetch.
 
         ``encoded`` is the encoded manifest, if the caller has it. ``include`` has patterns for the
-        files of a tree (:mod:`peer.content.file_filter`). ``update`` replaces the destination, and
-        copies equal pieces from it. Files that ``local`` has are left out, and its equal pieces are
-        copied. ``stopped`` aborts the hashing of existing data.
+        files of a tree (:mod:`peer.content.file_filter`). ``update`` replaces what differs at the
+        destination, and copies equal pieces from it. Files that ``local`` has are left out, and its
+        equal pieces are copied. ``stopped`` aborts the hashing of existing data.
 
         ``sparse`` reserves no space, because few pieces may arrive. ``verify`` makes :meth:`finish`
         hash all files again. ``written`` is the record of a follower, which replaces only its own
         files. ``relay`` brings the partial of another version, and takes this one at the end.
+        ``inventory`` knows the files at the destination, and learns the new ones.
 
         Raises :class:`LocalError`, or :class:`BadRequest` for ``include``. No new file is left
         then.
@@ -144,20 +149,16 @@ class PieceFiles(Movable):
         self._repairs = manifest_to_repair(local, content) is not None
         if self._repairs and not include:
             self._beside = Ranges(*self.selected.pieces.gaps(0, manifest.pieces.count))
-        self._update = update
         self._sparse, self._relay = sparse, relay or Relay()
         self._tree = manifest.kind is Kind.TREE
         self._verifies_all = verify
-        self._touches = Touches(len(manifest.files), self.selected.size)
         self._files = OpenFiles(open_files_max, self._close_file)
         self._close_error: OSError | None = None
         self._lock = threading.Lock()
-        self._have = Ranges()
         self._finished_ns: int | None = None
         self._unwritable = False
         self._is_sealed = False
         """Whether all writes are over, so that the files may have a read-only mode."""
-        self.zeros = ZeroPieces(manifest, self.selected.files)
         check_destination(destination, update=update, keeps=written is not None)
         check_kind(destination, tree=self._tree)
         usual = part_path(destination, content)
@@ -166,15 +167,6 @@ class PieceFiles(Movable):
         beside = for_this_user(usual, volume)
         self._target = self._partial = Partial(beside, destination, manifest, self.selected, volume)
         """The partial that is delivered, and the one that takes the pieces."""
-        if not volume.writes_in_place:
-            self._partial = staged_partial(destination, content, manifest, self.selected)
-        self._is_staged = self._partial is not self._target
-        is_moved_remotely = self._tree and not volume.is_plain and not self._is_staged
-        self._gate = ReadGate() if is_moved_remotely else None
-        self.part = self._partial.path
-        self._prefix = f"{self.part}/" if self._tree else str(self.part)
-        self.bytes_at_start = 0
-        """The total size of the pieces that were on disk before any was fetched."""
         self._delivery = Delivery(
             self._target,
             beside,
@@ -184,9 +176,28 @@ class PieceFiles(Movable):
             update=update,
             durable=durable,
             written=written,
+            inventory=inventory,
         )
         with explained(f"write {destination}"):
-            self._delivery.begin()
+            self._delivery.begin(partial(self._raise_if, stopped))
+        self.inventory = self._delivery.inventory
+        self.arriving = self._target.selected
+        """The part of :attr:`selected` that goes into the partial."""
+        self._staying = self.selected.pieces.minus(self.arriving.pieces)
+        """The pieces of the files that stay at the destination."""
+        self._have = self._staying.copy()
+        self._touches = Touches(len(manifest.files), self.arriving.size)
+        self.zeros = ZeroPieces(manifest, self.arriving.files)
+        if not volume.writes_in_place:
+            self._partial = staged_partial(destination, content, manifest, self.arriving)
+        self._is_staged = self._partial is not self._target
+        is_moved_remotely = self._tree and not volume.is_plain and not self._is_staged
+        self._gate = ReadGate() if is_moved_remotely else None
+        self.part = self._partial.path
+        self._prefix = f"{self.part}/" if self._tree else str(self.part)
+        self.bytes_at_start = 0
+        """The total size of the pieces that were on disk before any was fetched."""
+        with explained(f"write {destination}"):
             self.will_sync = self._delivery.syncs()
             self._relay.move_to(self.part)
             found = allocated_bytes(self.part)
@@ -201,7 +212,7 @@ class PieceFiles(Movable):
                 self._target.check_symlinks()
                 if self._is_staged:
                     self._partial.lock()
-                carried = self._relay.carried(self._partial, manifest, self.selected.files)
+                carried = self._relay.carried(self._partial, manifest, self.arriving.files)
                 note = self._touches.note
                 self._partial.prepare(carried.noting(note) if carried else note)
                 failpoints.reach("partial.made")
@@ -212,8 +223,12 @@ class PieceFiles(Movable):
                 give_way_after(error, destination)
                 self._end(keep=bool(found))
                 if isinstance(error, Stopped):
-                    raise LocalError(f"cancelled; {destination} was not created") from None
+                    self._raise_if(lambda: True)
                 raise
+
+    def _raise_if(self, stopped: Callable[[], bool]) -> None:
+        if stopped():
+            raise LocalError(f"cancelled; {self.destination} was not created") from None
 
     # -- pieces -----------------------------------------------------------------------------------
 
@@ -307,6 +322,8 @@ class PieceFiles(Movable):
                 yield span
 
     def _write(self, span: Span, data: memoryview) -> None:
+        if self._staying.count and span.piece in self._staying:
+            return
         entry = self.manifest.files[span.file]
         if self._tree and entry.size == span.length <= self.manifest.piece_bytes:
             fd = self._partial.create(entry, os.O_WRONLY)
@@ -370,13 +387,16 @@ class PieceFiles(Movable):
             fill(fd, view, span.offset)
 
     def _is_beside(self, file: int) -> bool:
-        return (
-            bool(self._beside.count) and self.manifest.pieces.pieces_of(file).first in self._beside
-        )
+        if not (self._beside.count or self._staying.count):
+            return False
+        first = self.manifest.pieces.pieces_of(file).first
+        return first in self._beside or first in self._staying
 
     def _open_beside(self, file: int) -> int:
         entry = self.manifest.files[file]
         with suppress(OSError):
+            if (changes := self._delivery.changes) is not None and self._staying.count:
+                return changes.open(entry.path)
             if self._local and (source := self._local.find_file(entry, self.manifest.piece_bytes)):
                 return os.open(source.path, source.flags)
         raise Damaged(f"{entry.path or 'the file'} can no longer be read")
@@ -419,9 +439,9 @@ class PieceFiles(Movable):
                 self._delivery.sync_ahead()
                 self._verify(verifying)
                 if self._is_staged:
-                    files = (self.manifest.files[file] for file in self.selected.files)
+                    files = (self.manifest.files[file] for file in self.arriving.files)
                     copy_staged(self._partial, self._target, files, verifying)
-                self._deliver(confirm)
+                self._deliver(confirm, verifying)
         except PartialChanged:
             raise
         except LocalError as error:
@@ -449,6 +469,7 @@ class PieceFiles(Movable):
         self._touches.end_watch()
 
         def is_in_doubt(file: int, status: os.stat_result) -> bool:
+            self._delivery.verified(file, status)
             touched = self._touches.take_doubt(file, status)
             return touched or self._verifies_all or has_coarse_time(status)
 
@@ -460,12 +481,15 @@ class PieceFiles(Movable):
         if damaged := damaged or count_damaged(self.manifest, self._prefix, touched, verifying):
             raise self._partial.changed(f"{damaged} of its pieces no longer match their hashes")
 
-    def _deliver(self, confirm: Callable[[], object]) -> None:
+    def _deliver(self, confirm: Callable[[], object], verifying: Callable[[], object]) -> None:
         self._target.add_empty_files_and_links()
         failpoints.reach("finish.links")
-        self._delivery.prepare(confirm)
-        with finishing():
-            self._move()
+        try:
+            self._delivery.prepare(confirm, verifying)
+            with finishing():
+                self._move()
+        finally:
+            self._delivery.end()
 
     def _move(self) -> None:
         with self._gate.closed() if self._gate else nullcontext():
@@ -494,7 +518,7 @@ class PieceFiles(Movable):
     def _release_space(self) -> None:
         """Free the disk space that was reserved for pieces that have not arrived."""
         pieces, piece_bytes, have = self.manifest.pieces, self.manifest.piece_bytes, self.verified
-        for file in self.selected.files:
+        for file in self.arriving.files:
             run, entry = pieces.pieces_of(file), self.manifest.files[file]
             if run.count < 2 or not (gaps := have.gaps(run.first, run.end)):
                 continue
@@ -529,7 +553,7 @@ class PieceFiles(Movable):
     def kept(self) -> Path | None:
         """The path of the unfinished download that :meth:`close` keeps for the next fetch, or
         None."""
-        count = self._have.count - self.zeros.made
+        count = self._have.count - self.zeros.made - self._staying.count
         return self.part if count and self._finished_ns is None and not self._unwritable else None
 
     def scanned(self) -> Scanned:
@@ -553,17 +577,17 @@ class PieceFiles(Movable):
         """Return the end of an error message, which says how many pieces are kept for the next
         fetch. It is empty if none are."""
         with self._lock:
-            count = self._have.count - self.zeros.made
+            count = self._have.count - self.zeros.made - self._staying.count
         if self.kept is None:
             return ""
         where = self.part if self._is_staged else self.part.name
         return f"; {count} verified pieces are kept in {where} for the next fetch"
 
     def _check_space(self, held: Partial, free: FreeBytes, allocated: int) -> None:
-        need = max(self.selected.size - self.zeros.bytes - allocated, 0)
+        need = max(self.arriving.size - self.zeros.bytes - allocated, 0)
         have = make_room(held.final, held.path, need, held.entries, free)
         if have < need:
-            more = f", {need} of them are still needed" if allocated or self.zeros else ""
+            more = f", {need} of them are still needed" if need != self.selected.size else ""
             cure = "name another path" if held is self._target else "set XDG_CACHE_HOME elsewhere"
             raise NoSpace(
                 f"{NO_SPACE} for {self.destination}: it has {self.selected.size} bytes{more}, "
@@ -581,7 +605,7 @@ class PieceFiles(Movable):
         stopped: Callable[[], bool],
     ) -> None:
         """Find existing pieces in the partial, at the old destination and in ``local``."""
-        manifest, files = self.manifest, self.selected.files
+        manifest, files = self.manifest, self.arriving.files
 
         def known(candidate: PossiblePiece, _: memoryview, digest: bytes) -> None:
             span = next(manifest.pieces.spans(candidate.piece, 1))
@@ -593,10 +617,10 @@ class PieceFiles(Movable):
             left = pieces_in_partial(manifest, self._prefix, unknown)
             hash_candidates(left, manifest.piece_bytes, known, stopped)
         self._make_holes()
-        replaces = self._update and exists(self.destination)
-        if not replaces and local is None and self._relay.unknown is None:
+        changes = self._delivery.changes
+        if changes is None and local is None and self._relay.unknown is None:
             return
-        lacking = lacking_by_hash(manifest, self.selected.pieces, self._have)
+        lacking = lacking_by_hash(manifest, self.arriving.pieces, self._have)
 
         def copy(_: PossiblePiece, data: memoryview, digest: bytes) -> None:
             with self._lock:
@@ -606,7 +630,10 @@ class PieceFiles(Movable):
                 self._add(span.piece)
                 failpoints.reach("resume.adopted")
 
-        old = pieces_below(self.destination, manifest.piece_bytes) if replaces else ()
+        if changes is not None and lacking:
+            size = sum(spans[0].length for spans in lacking.values())
+            changes.read_replaced(size, copy, partial(self._raise_if, stopped))
+        old = () if changes is None else changes.staying_pieces([*lacking])
         others = () if local is None else local.places(lacking)
         if self._relay.unknown is not None:
             others = chain(others, pieces_below(self._relay.unknown, manifest.piece_bytes))

@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from peer.files.removal import remove
-from tracker_raft.support.system import locks
+from tracker_raft.support.system import locks, syscalls
 from tracker_raft.support.system.rights import Rights, rights_of
 
 NO_ROOM: Final = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
@@ -108,10 +108,44 @@ def ignores_case(directory: Path) -> bool:
         return os.path.lexists(path.with_name(path.name.upper()))
 
 
+def takes_links(directory: Path) -> bool:
+    """Return whether a new file in ``directory`` can get a hard link, which shows the same
+    inode."""
+    link = _probe_in(directory)
+    try:
+        with _new_file(directory) as (_, path):
+            os.link(path, link)
+            return os.path.samestat(path.lstat(), link.lstat())
+    except OSError:
+        return False
+    finally:
+        remove(link)
+
+
+def exchanges_names(directory: Path) -> bool:
+    """Return whether two entries of ``directory`` can change places in one step."""
+    with suppress(OSError), _new_file(directory) as (_, one), _new_file(directory) as (_, other):
+        syscalls.rename_with_flags(one, other, syscalls.RENAME_EXCHANGE)
+        return True
+    return False
+
+
+def shows_executables(directory: Path) -> bool:
+    """Return whether a new file in ``directory`` shows if it was created as executable."""
+
+    def runs(mode: int) -> bool:
+        with _new_file(directory, mode) as (fd, _):
+            return bool(os.fstat(fd).st_mode & stat.S_IXUSR)
+
+    with suppress(OSError):
+        return runs(0o700) and not runs(0o600)
+    return False
+
+
 @contextmanager
-def _new_file(directory: Path) -> Iterator[tuple[int, Path]]:
+def _new_file(directory: Path, mode: int = 0o600) -> Iterator[tuple[int, Path]]:
     path = _probe_in(directory)
-    fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
+    fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, mode)
     try:
         _works(lambda: os.write(fd, b"\0"))  # else rclone creates the file only after its removal
         yield fd, path

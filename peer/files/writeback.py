@@ -27,7 +27,7 @@ def write_back(store: PieceFiles, cancel: Cancel) -> None:
     """
     pieces, piece_bytes, started = store.manifest.pieces, store.manifest.piece_bytes, Ranges()
     step = max(STEP_BYTES // piece_bytes, 1)
-    files = store.selected.files
+    files = store.arriving.files
     large = [file for file in files if store.manifest.files[file].size > piece_bytes]
     of_large = Ranges(*((run.first, run.end) for run in map(pieces.pieces_of, large)))
     while large and not cancel.wait(INTERVAL_S):

@@ -13,14 +13,16 @@ import os
 import shutil
 import stat
 import time
-from collections.abc import Iterable, Iterator
+from bisect import bisect_left
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from functools import cached_property
 from pathlib import Path
 from typing import Final
 
-from peer.content.manifest import FileEntry, Manifest, content_id, decode, parents_of
+from peer.content.manifest import FileEntry, Manifest, Symlink, content_id, decode, parents_of
 from peer.files.destination import folded
+from peer.files.inventory import Inventory
 from tracker_raft.errors import P2PError
 from tracker_raft.support.system import forks, locks
 from tracker_raft.support.system.own_files import write_whole
@@ -70,7 +72,8 @@ class WrittenVersions:
 
     def load(self) -> None:
         """Load the versions that other processes have recorded for this destination."""
-        for file in self._files():
+        known = {content.hex() for content in self.manifests}
+        for file in (one for one in self._files() if one.stem not in known):
             with suppress(OSError, P2PError):
                 encoded = file.read_bytes()
                 if (content := content_id(encoded)) not in self.manifests:
@@ -78,21 +81,25 @@ class WrittenVersions:
 
     def add(self, manifest: Manifest) -> bytes:
         """Record a version, and return its content id."""
-        encoded = manifest.encode()
-        self.manifests[content := content_id(encoded)] = manifest
+        self.manifests[content := manifest.id] = manifest
         if self._directory is not None:
             try:
                 self._directory.mkdir(0o700, parents=True, exist_ok=True)
                 if not (file := self._directory / f"{content.hex()}.manifest").exists():
-                    write_whole(file, encoded)
+                    write_whole(file, manifest.encode())
             except (OSError, P2PError) as error:
                 _log.warning("cannot record what follow wrote: %s; old files may stay", error)
         return content
 
+    def lists(self, path: str) -> bool:
+        """Return whether a recorded version has an entry at ``path``. It reads no file."""
+        return any(is_listed(one, path) for one in [*self.manifests.values()])
+
     def keep_only(self, manifest: Manifest) -> None:
         """Record that no file of another version is left."""
         content = self.add(manifest)
-        self.manifests = {content: manifest}
+        for other in self.manifests.keys() - {content}:  # an inventory shares the dictionary
+            self.manifests.pop(other, None)
         for file in self._files():
             if file.stem != content.hex():
                 with suppress(OSError):
@@ -118,20 +125,48 @@ class WrittenVersions:
         return []
 
 
+def paths_of(manifest: Manifest) -> set[str]:
+    """Return the paths of all files, symlinks and directories of ``manifest``."""
+    paths = {*manifest.directories, *(one.path for one in manifest.files)}
+    paths.update(one.path for one in manifest.links)
+    return paths.union(parents_of(paths), [""])
+
+
+def is_listed(manifest: Manifest, path: str) -> bool:
+    """Return whether ``path`` is a file, a symlink or a directory of ``manifest``."""
+    if manifest.number_of(path) is not None or _first_from(manifest.links, path) == path:
+        return True
+    return _is_directory(manifest, path)
+
+
+def _is_directory(manifest: Manifest, path: str) -> bool:
+    below = f"{path}/"
+    lists = manifest.files, manifest.links, manifest.directories
+    if not path or _first_from(manifest.directories, path) == path:
+        return True
+    return any(_first_from(entries, below).startswith(below) for entries in lists)
+
+
+def _first_from(entries: Sequence[FileEntry | Symlink | str], path: str) -> str:
+    """Return the first path of the sorted ``entries`` that is not before ``path``, or ""."""
+    at = bisect_left(entries, path, key=_path_of)
+    return _path_of(entries[at]) if at < len(entries) else ""
+
+
+def _path_of(entry: FileEntry | Symlink | str) -> str:
+    return entry if isinstance(entry, str) else entry.path
+
+
 class KnownFiles:
     """Tells whether an entry on disk is what one of ``manifests`` has at its path.
 
     A volume that ignores case may list an entry in the spelling of a much earlier version. There,
-    each spelling of a path counts.
+    each spelling of a path counts. ``inventory`` has the hashes that this fetch has computed.
     """
 
-    def __init__(self, manifests: Iterable[Manifest]) -> None:
-        self._manifests = [*manifests]
+    def __init__(self, manifests: Iterable[Manifest], inventory: Inventory | None = None) -> None:
+        self._manifests, self._inventory = [*manifests], inventory
         self._links = {(one.path, one.target) for each in self._manifests for one in each.links}
-        self.directories = {""}
-        for each in self._manifests:
-            paths = [one.path for one in each.files] + [one.path for one in each.links]
-            self.directories.update(parents_of([*paths, *each.directories]), each.directories)
         self._verified: dict[str, tuple[int, ...]] = {}
         self._ignores_case: dict[Path, bool] = {}
 
@@ -142,21 +177,21 @@ class KnownFiles:
 
     def has_directory(self, path: str, place: Path) -> bool:
         """Return whether a known version has the directory ``path``, which lies at ``place``."""
-        return any(one in self.directories for one in self._spellings(path, place))
+        spellings = self._spellings(path, place)
+        return any(_is_directory(each, one) for one in spellings for each in self._manifests)
 
     def _spellings(self, path: str, place: Path) -> Iterator[str]:
         yield path
-        if os.path.lexists(place) and (others := self._by_folded.get(folded(path), set()) - {path}):
+        if os.path.lexists(place):
             if place.parent not in self._ignores_case:
                 self._ignores_case[place.parent] = _has_other_spellings(place)
             if self._ignores_case[place.parent]:
-                yield from others
+                yield from self._by_folded.get(folded(path), set()) - {path}
 
     @cached_property
     def _by_folded(self) -> dict[str, set[str]]:
         found: dict[str, set[str]] = {}
-        files = (one.path for each in self._manifests for one in each.files)
-        for path in (*self.directories, *files, *(path for path, _ in self._links)):
+        for path in set[str]().union(*map(paths_of, self._manifests)):
             found.setdefault(folded(path), set()).add(path)
         return found
 
@@ -168,13 +203,20 @@ class KnownFiles:
             if not stat.S_ISREG(status.st_mode):
                 return False
             state = status.st_ino, status.st_size, status.st_mtime_ns, status.st_ctime_ns
-            if self._verified.get(path) != state:
+            if self._verified.get(path) != state and not self._was_hashed(path, status):
                 if not any(_holds(place, status, each, path) for each in self._manifests):
                     return False
                 self._verified[path] = state
         except OSError:
             return False
         return True
+
+    def _was_hashed(self, path: str, status: os.stat_result) -> bool:
+        if self._inventory is None or (found := self._inventory.hashed(path, status)) is None:
+            return False
+        numbers = ((each, each.number_of(path)) for each in self._manifests)
+        entries = (each.files[number] for each, number in numbers if number is not None)
+        return any((one.size, one.hashes) == (found.size, found.hashes) for one in entries)
 
 
 def _has_other_spellings(place: Path) -> bool:

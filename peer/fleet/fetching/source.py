@@ -112,6 +112,11 @@ class AgentAndStore:
             return None  # linking again is cheaper than comparing
         return copy.find()
 
+    def looks_linked(self, destination: Path) -> bool:
+        with LATE_IMPORT:
+            from peer.fleet.store.local.linked import looks_linked
+        return looks_linked(destination)
+
     def path(self, request: ResolvedRequest, timeout_s: float) -> Path:
         with LATE_IMPORT:
             from peer.fleet.fetching.stored_path import stored_path

@@ -358,6 +358,7 @@ class AgentFetch:
             durable=wanted.options.durable,
             link=wanted.link,
             written=wanted.options.written,
+            inventory=wanted.options.inventory,
             progress=early.note_copied if early else partial(self._step, "copying"),
             wait_for_files=early.wait_for_files if early else None,
             confirm=confirm,

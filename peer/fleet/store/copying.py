@@ -30,10 +30,11 @@ from peer.files.destination import (
     part_path,
 )
 from peer.files.holes import write_sparse
+from peer.files.inventory import Inventory
 from peer.files.kept_rights import link_keeps_readers
 from peer.files.leftovers import for_this_user, give_way_after, make_room, room_taken
 from peer.files.open_files import write_all
-from peer.files.partial import Partial
+from peer.files.partial import OnKept, Partial
 from peer.files.removal import remove
 from peer.files.scan import Scanned
 from peer.files.touches import has_coarse_time
@@ -46,6 +47,7 @@ from peer.reading.checked_file import BATCH_BYTES, THREADS_MAX, DamagedFile, Pub
 from peer.tasks.parallel import in_parallel
 from tracker_raft.errors import LocalError
 from tracker_raft.support.output.units import first_few
+from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system.descriptors import SHORT
 from tracker_raft.support.system.stopping import finishing
 
@@ -56,6 +58,7 @@ BATCH_FILES = 256
 PARALLEL_BYTES_MIN = 32 * 1024
 """The average file size below which a batch is copied in the caller's thread, because threads would
 only wait for each other."""
+REPEAT_S = 0.1
 _CLONE = 1 << 30 | 4 << 16 | 0x94 << 8 | 9
 """The number of Linux's ioctl ``FICLONE``, which creates a reflink."""
 _CANNOT = (errno.EOPNOTSUPP, errno.EXDEV, errno.EINVAL, errno.ENOTTY, errno.ENOSYS, errno.EPERM)
@@ -77,15 +80,16 @@ def copy_out(
     progress: CopyProgress | None = None,
     only: Container[int] | None = None,
     written: WrittenVersions | None = None,
+    inventory: Inventory | None = None,
     confirm: Callable[[], object] = lambda: None,
     wait_for_files: Callable[[], bool] | None = None,
 ) -> None:
     """Copy or link a stored content to ``destination``.
 
     ``only`` has the numbers of the files whose data is needed. ``written`` is the record of a
-    follower, which replaces only its own files. ``confirm`` is called before the final name is
-    given, and may raise. ``wait_for_files`` is for a tree that still arrives: it returns True when
-    more files may be there, and False once all are.
+    follower, which replaces only its own files. ``inventory`` knows the files at the destination.
+    ``confirm`` is called before the final name is given, and may raise. ``wait_for_files`` is for a
+    tree that still arrives: it returns True when more files may be there, and False once all are.
     """
     manifest = scanned.manifest
     selected = select_files(manifest, include)
@@ -112,13 +116,13 @@ def copy_out(
 
     def check() -> None:
         confirm()
-        copier.check_created(f"{whole}/{directory}" for directory in selected.directories)
+        directories = (f"{whole}/{directory}" for directory in partial.selected.directories)
+        copier.check_created(directories, delivery.verified)
 
     with explained(f"write {destination}"):
         links = _links(scanned, files, destination) if link and isinstance(scanned, Scanned) else {}
         # A linked file is never a partial: the next fetch would write to it.
         whole = Path(f"{part}.old") if links and not tree else part
-        copier = _Copier(scanned, files, partial, whole, links, require_room, progress)
         delivery = Delivery(
             partial,
             whole,
@@ -128,8 +132,12 @@ def copy_out(
             update=update,
             durable=durable,
             written=written,
+            inventory=inventory,
+            links=link,
         )
-        delivery.begin()
+        delivery.begin(_now_and_then(progress, 0, selected.size))
+        files = sorted({*files}.intersection(partial.selected.files))
+        copier = _Copier(scanned, files, partial, whole, links, require_room, progress)
         make_room(destination, part, 0, partial.entries, free_bytes)
         partial.lock()
         try:
@@ -141,7 +149,7 @@ def copy_out(
             partial.add_empty_files_and_links()
             if link and update:
                 _date_links((manifest.files[n].path for n in selected.files), destination, whole)
-            delivery.prepare(check)
+            delivery.prepare(check, _now_and_then(progress, copier.total, copier.total))
             with finishing():
                 delivery.move()
                 delivery.settle()
@@ -150,10 +158,25 @@ def copy_out(
             remove(whole)
             raise
         finally:
+            delivery.end()
             if whole != part:
                 remove(whole)  # a rename between two links of one file leaves both
                 partial.remove()
             partial.unlock()
+
+
+def _now_and_then(progress: CopyProgress | None, done: int, total: int) -> Callable[[], None]:
+    """Return a function for each step of other work than copying. It repeats a report, so that the
+    caller can end that work."""
+    due_s = time.monotonic() + REPEAT_S
+
+    def step() -> None:
+        nonlocal due_s
+        if progress is not None and time.monotonic() >= due_s:
+            due_s = time.monotonic() + REPEAT_S
+            progress(done, total)
+
+    return step
 
 
 def _links(stored: Scanned, files: Iterable[int], destination: Path) -> dict[int, str]:
@@ -202,7 +225,7 @@ class _Copier:
         self._entries = content.manifest.files
         self._files = [*files]
         self._prefix = f"{top}/" if content.manifest.kind is Kind.TREE else str(top)
-        self._total = self._bytes_of(self._files)
+        self.total = self._bytes_of(self._files)
         self._links, self._require_room = links, require_room
         self._progress = progress
         self._done = 0
@@ -311,14 +334,15 @@ class _Copier:
         flags = access | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC
         return os.open(target, flags, 0o777 if entry.executable else 0o666)
 
-    def check_created(self, directories: Iterable[str]) -> None:
-        """Check that nothing has removed or changed the created files and ``directories``. Raises
-        :class:`OSError` or :class:`LocalError`."""
+    def check_created(self, directories: Iterable[str], on_file: OnKept) -> None:
+        """Check that nothing has removed or changed the created files and ``directories``.
+        ``on_file`` gets the status of each file. Raises :class:`OSError` or :class:`LocalError`."""
         for directory in directories:
             os.lstat(directory)
         is_plain = self._partial.volume.is_plain
         for number, state in self._created:
             status = os.lstat(target := self._prefix + self._entries[number].path)
+            on_file(number, status)
             if state_of(status) == state and (is_plain or not has_coarse_time(status)):
                 continue
             # A network volume may set a file's time when it closes or uploads the file.
@@ -346,7 +370,7 @@ class _Copier:
             if error.errno not in _CANNOT:
                 raise
             self._clones = False
-            self._require_room(self._total - max(self._done, self._bytes_of(self._links)))
+            self._require_room(self.total - max(self._done, self._bytes_of(self._links)))
             return False
         return True
 
@@ -372,7 +396,7 @@ class _Copier:
     def _report(self, count: int) -> None:
         self._done += count
         if self._progress is not None and count:
-            self._progress(self._done, self._total)
+            self._progress(self._done, self.total)
 
 
 def _linked(source: str, target: str) -> bool:

@@ -293,7 +293,8 @@ class DeltaReceiver:
         if found is None:
             self.works = True
             try:
-                found = scan(self._store.destination, progress=self._check_stop)
+                known = None if self._store.inventory is None else self._store.inventory.hashes
+                found = scan(self._store.destination, progress=self._check_stop, known=known)
             except P2PError:
                 return None
             finally:

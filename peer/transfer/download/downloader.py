@@ -77,6 +77,7 @@ from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 if TYPE_CHECKING:
+    from peer.files.inventory import Inventory
     from peer.files.written import WrittenVersions
     from peer.transfer.delta.receiving import DeltaReceiver
 
@@ -178,6 +179,8 @@ class DownloadOptions:
     ones."""
     relay: Relay | None = None
     """Brings the partial of the version that was given up for this one, and takes this one's."""
+    inventory: Inventory | None = None
+    """What is known about the files at the destination. It learns the new ones."""
 
 
 DEFAULTS = DownloadOptions()
@@ -550,6 +553,7 @@ class Download:
                 verify=self._options.verify,
                 written=self._options.written,
                 relay=self._options.relay if self._source is None else None,
+                inventory=self._options.inventory,
             )
         except P2PError as error:
             self.fail(error)

@@ -22,6 +22,9 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
+RENAME_NOREPLACE = 1
+RENAME_EXCHANGE = 2
+"""The flags of :func:`rename_with_flags`."""
 _UNSUPPORTED = (errno.EOPNOTSUPP, errno.EINVAL, errno.ENOSYS)
 _MISSING = (errno.EPERM, errno.ENOSYS)
 """The answers of a filter, or of a kernel, that does not know a call."""

@@ -10,7 +10,9 @@ import pytest
 
 from peer.content.manifest import content_id
 from peer.files import scan as scan_module
+from peer.files.hash_cache import stamps_of
 from peer.files.holes import ZeroPieces, write_sparse, zero_hash
+from peer.files.inventory import Inventory
 from peer.files.resume import pieces_below
 from peer.files.scan import Scanned, scan
 from peer.files.store import PieceFiles
@@ -142,3 +144,10 @@ def test_a_short_last_piece_of_zeros_is_one_only_in_a_sparse_file(tmp_path: Path
     assert zeros.bytes == PIECE * 3 // 2
     assert not ZeroPieces(scan(sparse(tmp_path / "g", 0.5, {}), piece_bytes=PIECE).manifest, [0])
     assert zero_hash(3) == hashlib.sha256(bytes(3)).digest()
+
+
+def test_an_update_hashes_the_holes_of_a_file_without_reading_them(tmp_path: Path) -> None:
+    old, read = sparse(tmp_path / "old", 64, {5 * PIECE: b"kept"}), []
+    files = {"": stamps_of(old.stat())}
+    found = Inventory(old).read(files, PIECE, lambda: None, lambda one, *_: read.append(one.offset))
+    assert (read, found[""]) == ([5 * PIECE], scan(old, piece_bytes=PIECE).manifest.files[0])

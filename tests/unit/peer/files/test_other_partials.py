@@ -153,10 +153,11 @@ def test_each_user_resumes_their_own_partial(top, paths):
 
 @needs_root
 def test_an_old_tree_that_cannot_be_removed_blocks_nothing(top):
-    download(scanned := version(top, "one", "d/f"), top / "dest")
+    download(version(top, "one", "d/f", "e"), top / "dest")
     os.chown(top / "dest", BOB, BOB)
+    two, three = (version(top, text, "d/f", "e") for text in ("two", "three"))
     with as_user(BOB):
-        for _ in range(2):
+        for scanned in (two, three, two):
             download(scanned, top / "dest")
     assert ids(top / "dest/d/f") == (BOB, BOB)
 

@@ -259,11 +259,11 @@ def test_a_partial_is_passed_on_without_flags_for_rename(tmp_path, remote):
 def test_the_old_directory_returns_if_the_new_one_cannot_take_its_name(
     tmp_path, remote, monkeypatch
 ):
-    download(version(tmp_path, "one", "a"), remote / "tree")
+    download(version(tmp_path, "one", "a", "b"), remote / "tree")
     is_new = lambda source, _: source.suffix == ".part"  # noqa: E731
     monkeypatch.setattr(os, "rename", failing(errno.EACCES, os.rename, is_new))
     with pytest.raises(LocalError, match="Permission denied"):
-        download(version(tmp_path, "two", "a"), remote / "tree")
+        download(version(tmp_path, "two", "a", "b"), remote / "tree")
     assert (remote / "tree/a").read_text() == "onea"
 
 

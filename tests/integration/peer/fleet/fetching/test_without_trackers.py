@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import datetime
 import random
+import shutil
 import socket as sockets
 import threading
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from pathlib import Path
 
 import pytest
@@ -267,6 +268,31 @@ def test_links_that_are_there_are_not_read(world: World, monkeypatch) -> None:
             world.job.fetch("m", world.directory / "job", link=True)
         world.get(link=True)
         assert not (world.directory / "job" / "hollow" / "extra").exists()
+
+
+@pytest.mark.parametrize("is_new", [False, True])
+@pytest.mark.parametrize("follows", [False, True])
+def test_an_update_without_link_shares_no_file_with_the_store(world: World, is_new, follows):
+    def bring(**options) -> None:
+        if follows:
+            to, peer = world.directory / "job", world.job
+            run = following.follow("m", to, peer=peer, client=world.trackers, **options)
+            with closing(run):
+                next(run)
+        else:
+            world.get(**options)
+
+    bring(link=True)
+    before = (weights := world.directory / "job" / "weights").stat()
+    if is_new:
+        shutil.copytree(world.directory / "source-one", two := world.directory / "two", True)
+        (two / "version").write_text("two")
+        world.giver.share(two, "m", replace=True)
+        with world.agent():
+            world.job.path("m")
+    bring()
+    assert (before.st_nlink > 1, weights.stat().st_nlink) == (True, 1)
+    assert weights.stat().st_mtime_ns == before.st_mtime_ns
 
 
 @pytest.mark.parametrize("expired", [False, True])

@@ -1,0 +1,321 @@
+"""Knows the bytes of the files at a destination, so that an update need not read them all.
+
+Rules
+-----
+* It knows a file from hashing it, or from having delivered it. That holds while the file's stamps
+  stay the same, if they are reliable (:mod:`peer.files.stamps`). Other knowledge is only a guess,
+  with which a fetch may plan.
+* A link or a rename changes only the change time. After making one, a fetch takes the new stamps.
+* Whoever destroys a file asks :meth:`Inventory.hashed`, which knows only what this fetch has read.
+* The record is in the user's hash cache. Without it, the files are hashed.
+
+The record is a map: ``content``, the id of the version that was delivered last; its ``manifest``,
+unless a follower's record has that; the joined ``stamps`` of its files, with zeros for an unknown
+one; and whether those files were ``synced``.
+"""
+
+from __future__ import annotations
+
+import os
+import stat
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import suppress
+from itertools import starmap
+from pathlib import Path
+from typing import Any, Final
+
+from peer.content.manifest import FileEntry, Manifest, decode
+from peer.content.pieces import HASH_BYTES
+from peer.files import hash_cache
+from peer.files.hash_cache import STAMPS_BYTES, same_but_change_time, size_in, stamps_of
+from peer.files.holes import next_data, zero_hash
+from peer.files.resume import Found, PossiblePiece, hash_candidates
+from peer.files.scan import HashProgress, Scanned, scan
+from peer.files.stamps import are_reliable, file_clock_ns, show_writes
+from peer.files.survey import Survey
+from tracker_raft.errors import P2PError
+
+_UNKNOWN: Final = bytes(STAMPS_BYTES)
+
+OnPiece = Callable[[], object]
+"""A callback that runs in the caller's thread before each piece is read. It may raise."""
+
+
+class Inventory:
+    """What one fetch knows about the files at ``top``, by their paths in the tree.
+
+    With ``verify``, it takes no stamps from the record. ``manifests`` are the versions in a
+    follower's record, by their ids.
+    """
+
+    def __init__(
+        self, top: Path, *, verify: bool = False, manifests: Mapping[bytes, Manifest] | None = None
+    ) -> None:
+        self._top, self._manifests = top, manifests
+        self._key = f"fetched to {top.parent.resolve() / top.name}"
+        self.is_reliable = are_reliable(top)
+        self.version: Manifest | None = None
+        """The version that was delivered last. The files may have changed since."""
+        self.scanned: Manifest | None = None
+        """The result of the last :meth:`scan`."""
+        self.upsets = 0
+        """How often the destination has changed under this fetch."""
+        self._known: dict[str, tuple[bytes, FileEntry]] = {}
+        self._read: set[str] = set()
+        self._guessed: set[str] = set()
+        self._is_synced = False
+        self._record: dict[str, Any] = {}
+        with suppress(P2PError):
+            self._load(takes_stamps=self.is_reliable and not verify)
+
+    def place_of(self, path: str) -> str:
+        return f"{self._top}/{path}" if path else str(self._top)
+
+    @property
+    def versions(self) -> list[Manifest]:
+        """The versions that were delivered to the destination, the last one first."""
+        found = (self.version, *(self._manifests or {}).values())
+        return [*{one.id: one for one in found if one is not None}.values()]
+
+    # -- what is known ----------------------------------------------------------------------------
+
+    def entry(self, path: str, stamps: bytes) -> FileEntry | None:
+        """Return what the file with these stamps holds, or probably holds."""
+        known = self._known.get(path)
+        return known[1] if known is not None and known[0] == stamps else None
+
+    def hashes(self, path: str, stamps: bytes, piece_bytes: int) -> bytes | None:
+        """Return the joined hashes of a file whose stamps prove them."""
+        entry = None if path in self._guessed else self.entry(path, stamps)
+        fits = entry is not None and len(entry.hashes) == _hashes_bytes(entry.size, piece_bytes)
+        return entry.hashes if entry is not None and fits else None
+
+    def hashed(self, path: str, status: os.stat_result) -> FileEntry | None:
+        """Return what a file holds, if this fetch has read it and nothing has written to it."""
+        is_read = path in self._read and path not in self._guessed
+        return self.entry(path, stamps_of(status)) if is_read else None
+
+    def has_other(self, content: bytes) -> bool:
+        """Return whether the destination still has another version than ``content``, so that no
+        scan need look for that. A follower goes by its last delivery alone, because a scan would
+        read all that its user keeps there."""
+        if self.version is None or self.version.id == content:
+            return False
+        if self._manifests is not None:
+            return True
+        files = Survey(self._top, os.geteuid(), lambda _: True).files
+        return len(files) == len(self.version.files) and all(starmap(self.entry, files.items()))
+
+    def holds(self, version: Manifest, on_piece: OnPiece) -> bool:
+        """Return whether the destination has all files of ``version``, whatever their modes."""
+        files, found = version.files, dict[str, bytes]()
+        try:  # no listing: a volume that ignores case may list the files in other spellings
+            for entry in files:
+                if stat.S_ISREG((status := os.lstat(self.place_of(entry.path))).st_mode):
+                    found[entry.path] = stamps_of(status)
+        except OSError:
+            return False
+        same = self.equal(files, found, version.piece_bytes, on_piece, surely=True, by_mode=False)
+        return len(same) == len(files)
+
+    def has_second_names(self) -> bool:
+        """Return whether a file at the destination is a hard link."""
+        return bool(Survey(self._top, os.geteuid(), lambda _: True).shared)
+
+    def not_synced(self, paths: set[str]) -> set[str]:
+        """Return those of the known files ``paths`` that may not be on the disk yet."""
+        return paths & self._read if self._is_synced else paths
+
+    def equal(
+        self,
+        entries: Iterable[FileEntry],
+        found: Mapping[str, bytes],
+        piece_bytes: int,
+        on_piece: OnPiece,
+        *,
+        surely: bool,
+        by_mode: bool = True,
+    ) -> set[str]:
+        """Return the paths of the ``entries`` that the destination holds. ``found`` has the present
+        stamps of its files. Unknown files are hashed, and with ``surely`` the guessed ones too.
+        Without ``by_mode``, it does not matter which files are executable."""
+        same, unknown = set[str](), list[FileEntry]()
+        guessed = self._guessed if surely else ()
+        for entry in entries:
+            if (stamps := found.get(path := entry.path)) is None:
+                continue
+            known = self._known.get(path)
+            if known is not None and known[0] == stamps:
+                if known[1] is entry or _is_same(known[1], entry, by_mode):
+                    if path not in guessed:
+                        same.add(path)
+                        continue
+                elif len(known[1].hashes) == len(entry.hashes):  # else the piece size has changed
+                    continue
+            if size_in(stamps) == entry.size:
+                unknown.append(entry)
+        read = self.read({one.path: found[one.path] for one in unknown}, piece_bytes, on_piece)
+        return same.union(
+            one.path
+            for one in unknown
+            if one.path in read and _is_same(read[one.path], one, by_mode)
+        )
+
+    # -- learning ---------------------------------------------------------------------------------
+
+    def scan(self, piece_bytes: int | None, progress: HashProgress) -> Scanned:
+        """Scan the destination as :func:`~peer.files.scan.scan` does, but read no known file."""
+        from_ns, spared = file_clock_ns(), set[str]()
+
+        def known(path: str, stamps: bytes, piece_bytes: int) -> bytes | None:
+            if (hashes := self.hashes(path, stamps, piece_bytes)) is not None:
+                spared.add(path)
+            return hashes
+
+        found = scan(self._top, piece_bytes=piece_bytes, progress=progress, known=known)
+        for entry, source in zip(found.manifest.files, found.sources, strict=True):
+            if entry.path not in spared and source.stamps is not None:
+                self._learn(entry, source.stamps, from_ns)
+        self.scanned = found.manifest
+        return found
+
+    def read(
+        self,
+        files: Mapping[str, bytes],
+        piece_bytes: int,
+        on_piece: OnPiece,
+        also: Found | None = None,
+    ) -> dict[str, FileEntry]:
+        """Hash ``files``, given with their stamps, and return the entries of those that have not
+        changed. ``also`` gets each piece that is no hole. An unreadable piece matches nothing."""
+        if not files:
+            return {}
+        from_ns, hashes, entries = file_clock_ns(), dict[str, bytearray](), dict[str, FileEntry]()
+
+        def note(piece: PossiblePiece, digest: bytes) -> None:
+            at = piece.offset // piece_bytes * HASH_BYTES
+            hashes[piece.place][at : at + HASH_BYTES] = digest
+
+        def pieces() -> Iterator[PossiblePiece]:
+            for path, stamps in files.items():
+                place, size = self.place_of(path), size_in(stamps)
+                hashes[place] = bytearray(_hashes_bytes(size, piece_bytes))
+                for piece, has_data in _pieces_of(place, size, piece_bytes):
+                    on_piece()
+                    if has_data:
+                        yield piece
+                    else:
+                        note(piece, zero_hash(piece.length))
+
+        def found(piece: PossiblePiece, data: memoryview, digest: bytes) -> None:
+            note(piece, digest)
+            if also is not None:
+                also(piece, data, digest)
+
+        hash_candidates(pieces(), piece_bytes, found)
+        for path, stamps in files.items():
+            with suppress(OSError):
+                status = os.lstat(place := self.place_of(path))
+                # rclone gives a file a new time whenever it is opened, until it has uploaded it.
+                is_kept = stamps_of(status) == stamps or not self.is_reliable
+                if is_kept and status.st_size == size_in(stamps) and stat.S_ISREG(status.st_mode):
+                    joined = bytes(hashes[place])
+                    entries[path] = FileEntry(path, status.st_size, _runs(status), joined)
+                    self._learn(entries[path], stamps_of(status), from_ns)
+        return entries
+
+    def _learn(self, entry: FileEntry, stamps: bytes, from_ns: int) -> None:
+        self._read.add(entry.path)
+        self.note(entry, stamps, from_ns)
+
+    def note(self, entry: FileEntry, stamps: bytes, from_ns: int) -> None:
+        """Record that the file with these stamps held ``entry`` at the time ``from_ns``."""
+        self._known[entry.path] = stamps, entry
+        if self.is_reliable and show_writes(stamps, from_ns):
+            self._guessed.discard(entry.path)
+        else:
+            self._guessed.add(entry.path)
+
+    def restamp(self, path: str, place: str | Path | None = None) -> None:
+        """Take the new stamps of a file that this fetch has just linked, unlinked or moved, and
+        that is now at ``place``. Any other change makes it unknown."""
+        if (known := self._known.pop(path, None)) is not None:
+            with suppress(OSError):
+                status = os.lstat(place or self.place_of(path))
+                stamps, entry = stamps_of(status), known[1]
+                if same_but_change_time(stamps, known[0]) and _runs(status) == entry.executable:
+                    self._known[path] = stamps, entry
+
+    # -- the record -------------------------------------------------------------------------------
+
+    def _load(self, *, takes_stamps: bool) -> None:
+        cache = hash_cache.from_environment()
+        record = self._record = {} if cache is None else cache.read(self._key)
+        content, encoded, joined = (record.get(key) for key in ("content", "manifest", "stamps"))
+        if not isinstance(content, bytes) or not isinstance(joined, bytes):
+            return
+        version = (self._manifests or {}).get(content)
+        if version is None and isinstance(encoded, bytes):
+            version = decode(encoded)
+        self.version = version
+        if version is not None and takes_stamps:
+            places = range(0, len(joined), STAMPS_BYTES)
+            self._known = {
+                entry.path: (joined[at : at + STAMPS_BYTES], entry)
+                for entry, at in zip(version.files, places, strict=False)
+            }
+            self._is_synced = record.get("synced") is True
+
+    def save(self, version: Manifest, *, is_synced: bool | None = None) -> None:
+        """Record that the destination holds ``version``, or a part of it. ``is_synced`` says
+        whether its files are on the disk, and None that nothing was written. It raises nothing."""
+        if (cache := hash_cache.from_environment()) is None:
+            return
+        known, guessed, stamps = self._known, self._guessed, list[bytes]()
+        for entry in version.files if self.is_reliable else ():
+            one = known.get(entry.path)
+            is_same = one is not None and (one[1] is entry or one[1] == entry)
+            stamps.append(one[0] if one and is_same and entry.path not in guessed else _UNKNOWN)
+        if is_synced is None:
+            is_synced = self._is_synced and not self._read
+        record = {"content": version.id, "stamps": b"".join(stamps), "synced": is_synced}
+        if version.id not in (self._manifests or ()):
+            record["manifest"] = version.encode()
+        if record != self._record:
+            cache.write(self._key, record)
+        self._record = record
+
+
+def _is_same(one: FileEntry, other: FileEntry, by_mode: bool) -> bool:
+    has_bytes = one.hashes == other.hashes and one.size == other.size
+    return has_bytes and (one.executable == other.executable or not by_mode)
+
+
+def _runs(status: os.stat_result) -> bool:
+    return bool(status.st_mode & stat.S_IXUSR)
+
+
+def _hashes_bytes(size: int, piece_bytes: int) -> int:
+    return -(-size // piece_bytes) * HASH_BYTES
+
+
+def _pieces_of(place: str, size: int, piece_bytes: int) -> Iterator[tuple[PossiblePiece, bool]]:
+    """Yield each piece of a file, and whether it is more than a hole."""
+    if size <= piece_bytes:
+        if size:
+            yield PossiblePiece(place, 0, size), True
+        return
+    try:
+        fd = os.open(place, os.O_RDONLY | os.O_NOFOLLOW | os.O_CLOEXEC | os.O_NONBLOCK)
+    except OSError:
+        return
+    try:
+        data_at: int | None = -1
+        for offset in range(0, size, piece_bytes):
+            length = min(piece_bytes, size - offset)
+            if data_at is not None and data_at < offset:
+                data_at = next_data(fd, offset)
+            has_data = data_at is not None and data_at < offset + length
+            yield PossiblePiece(place, offset, length), has_data
+    finally:
+        os.close(fd)

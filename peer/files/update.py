@@ -1,0 +1,361 @@
+"""Decides which files an update leaves alone, and in which steps the rest replaces what is there.
+
+Rules
+-----
+* A file *stays* if the destination holds its bytes and its mode. It is neither fetched nor copied.
+* A file that has a second name never stays, since that name may be in a store. It is copied.
+* The destination is compared twice. The first time decides what goes into the partial. Only the
+  second one, just before the move, decides what stays. If more differs by then, the fetch repeats.
+* What changes at one moment without this module still does, in the smallest step that can do it
+  (:mod:`peer.files.differences`). If that step replaces a directory, the files that stay in it get
+  hard links in the partial. Where that is impossible they are copied.
+* A copy of an unchanged file keeps its modification time. A changed file gets that of its arrival.
+* No file of the destination is ever opened for writing.
+"""
+
+# pathlib costs as much as the system calls of a small file:
+# ruff: noqa: PTH108, PTH115, PTH211
+
+from __future__ import annotations
+
+import os
+import stat
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
+from functools import cached_property
+from itertools import chain
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from peer.content.file_filter import FileSelection
+from peer.content.manifest import Kind, Manifest, Symlink, parents_of
+from peer.content.pieces import HASH_BYTES
+from peer.content.ranges import Ranges
+from peer.files.arrivals import set_time
+from peer.files.destination import is_filled, is_partial, must_stay
+from peer.files.differences import Differences, at_or_below, parent_of
+from peer.files.final_name import KEPT
+from peer.files.hash_cache import modification_time_in, same_but_change_time, size_in, stamps_of
+from peer.files.inventory import Inventory, OnPiece
+from peer.files.leftovers import drop_links
+from peer.files.merging import Steps, selected_entries
+from peer.files.partial import Partial, PartialChanged
+from peer.files.resume import Found, PossiblePiece
+from peer.files.survey import Survey
+from peer.files.volume import NO_ROOM, exchanges_names, shows_executables, takes_links
+
+if TYPE_CHECKING:
+    from peer.files.written import WrittenVersions
+
+UPSETS_MAX: Final = 2
+"""After the destination has changed this often under a fetch, the fetch copies all files. No
+further change can fail it then."""
+OTHERS_FACTOR: Final = 16
+"""Files that an update neither needs nor deletes are searched for equal pieces only if they are at
+most this many times as large as what is missing."""
+
+
+class _Comparison(NamedTuple):
+    found: Survey
+    equal: set[str]
+    """The files that have the right bytes and mode."""
+    extra: set[str]
+    """The entries that the version, or its selected part, lacks."""
+    differences: Differences
+
+
+class Update:
+    """The update of an existing destination from ``partial``, which has the ``selected`` part of
+    ``manifest``. Call :meth:`begin`, and :meth:`complete` once the partial has what that returns.
+
+    ``by_file`` says that no directory can move. The other options are those of
+    :class:`~peer.files.store.PieceFiles`. The methods raise :class:`OSError`.
+    """
+
+    def __init__(
+        self,
+        inventory: Inventory,
+        partial: Partial,
+        manifest: Manifest,
+        *,
+        include: Sequence[str],
+        written: WrittenVersions | None,
+        by_file: bool,
+    ) -> None:
+        self._inventory, self._partial, self._manifest = inventory, partial, manifest
+        self._include, self._written, self._by_file = include, written, by_file
+        self._top, self._selected = partial.final, partial.selected
+        self._is_tree = manifest.kind is Kind.TREE
+        self._files = {manifest.files[number].path for number in self._selected.files}
+        self._directories = {"", *partial.directories} if self._is_tree else set()
+        self._wanted = self._files.union(self._directories, (x.path for x in self._selected.links))
+        self.staying: set[str] = set()
+        """The files that are left out of the partial."""
+        self.arriving: set[str] = set()
+        """The other files, once the partial is complete."""
+        self.linked: list[str] = []
+        self.steps = Steps([], set())
+        self.only_step: str | None = None
+        """The step in which a follower changes everything, or None if it must merge."""
+
+    # -- the beginning ----------------------------------------------------------------------------
+
+    def begin(self, on_piece: OnPiece) -> FileSelection:
+        """Compare the destination, and return what the partial must get."""
+        found = self._survey()
+        if found.shared and drop_links(self._top):  # a killed update may have left them
+            found = self._survey()
+        self._first = first = self._compare(self._manifest, found, on_piece, surely=False)
+        if not self._is_tree or self._inventory.upsets >= UPSETS_MAX:
+            return self._selected
+        self.staying = first.equal - found.shared
+        if moved := self._files_in(at_or_below(self._plan(first), self._directories), self.staying):
+            if not takes_links(self._partial.path.parent):
+                self.staying -= moved
+            elif os.geteuid() != 0:  # the kernel may refuse a link to another user's file
+                self.staying -= moved & found.of_others
+        return self._selection_of(first.differences.paths | (self._files - self.staying))
+
+    def _selection_of(self, paths: set[str]) -> FileSelection:
+        manifest, pieces = self._manifest, Ranges()
+        files = [n for n in self._selected.files if manifest.files[n].path in paths]
+        for run in map(manifest.pieces.pieces_of, files):
+            pieces.add(run.first, run.end)
+        links = [link for link in self._selected.links if link.path in paths]
+        size = sum(manifest.files[number].size for number in files)
+        directories = sorted(self._directories & paths - {""})
+        return FileSelection(files, directories, links, pieces, size, False)
+
+    def read_replaced(self, lacking_bytes: int, found: Found, on_piece: OnPiece) -> None:
+        """Give ``found`` the pieces of the old files that do not stay. A follower must hash those
+        before it destroys them, and need not do it again."""
+        stamps, extra = self._first.found.files, self._first.extra
+        paths = stamps.keys() - self.staying
+        others = {path for path in paths & extra if not self._is_replaced(path)}
+        if sum(size_in(stamps[path]) for path in others) > OTHERS_FACTOR * lacking_bytes:
+            paths -= others
+        files = {path: stamps[path] for path in sorted(paths)}
+        self._inventory.read(files, self._manifest.piece_bytes, on_piece, found)
+
+    def _is_replaced(self, extra: str) -> bool:
+        return not self._include if self._written is None else self._written.lists(extra)
+
+    def staying_pieces(self, hashes: Iterable[bytes]) -> Iterator[PossiblePiece]:
+        """Yield a place in the files that stay for each of ``hashes`` that they have."""
+        lacking, piece_bytes = set(hashes), self._manifest.piece_bytes
+        for entry in self._manifest.files if lacking and self.staying else ():
+            if entry.size <= piece_bytes and entry.hashes not in lacking:
+                continue
+            for piece, offset in enumerate(range(0, entry.size, piece_bytes)):
+                digest = entry.hashes[piece * HASH_BYTES : (piece + 1) * HASH_BYTES]
+                if digest in lacking and entry.path in self.staying:
+                    lacking.remove(digest)
+                    place = self._inventory.place_of(entry.path)
+                    yield PossiblePiece(place, offset, min(piece_bytes, entry.size - offset))
+
+    def open(self, path: str) -> int:
+        """Open a file that stays, to serve it. Raises :class:`OSError`, also if it has changed."""
+        flags = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
+        fd = os.open(self._inventory.place_of(path), flags)
+        now, before = stamps_of(os.fstat(fd)), self._first.found.files[path]
+        is_renumbered = not self._partial.volume.is_plain and size_in(now) == size_in(before)
+        if not (same_but_change_time(now, before) or is_renumbered):
+            os.close(fd)
+            raise OSError(f"{path} has changed")
+        return fd
+
+    # -- comparing --------------------------------------------------------------------------------
+
+    def _survey(self) -> Survey:
+        def enters(directory: str) -> bool:  # a follower's user may keep anything there
+            if self._written is None or not self._written.manifests:
+                return True
+            return directory in self._directories or self._written.lists(directory)
+
+        return Survey(self._top, self._partial.volume.owner, enters)
+
+    def _compare(
+        self, manifest: Manifest, found: Survey, on_piece: OnPiece, *, surely: bool
+    ) -> _Comparison:
+        entries = map(manifest.files.__getitem__, self._selected.files)
+        equal = self._inventory.equal(
+            entries,
+            found.files,
+            manifest.piece_bytes,
+            on_piece,
+            surely=surely,
+            by_mode=self._by_mode,
+        )
+        extra = found.apart_from(self._wanted)
+        paths = (self._files - equal) | (found.shared & equal) | (self._directories - found.entered)
+        paths.update(extra, (one.path for one in self._selected.links if not self._has(one, found)))
+        if not self._is_tree:
+            paths.add("")
+        return _Comparison(found, equal, extra, Differences(paths))
+
+    @cached_property
+    def _by_mode(self) -> bool:
+        return self._partial.volume.keeps_modes or shows_executables(self._partial.path.parent)
+
+    def _has(self, link: Symlink, found: Survey) -> bool:
+        with suppress(OSError):
+            place = self._inventory.place_of(link.path)
+            return link.path in found.others and os.readlink(place) == link.target
+        return False
+
+    def _files_in(self, directories: set[str], files: set[str]) -> set[str]:
+        return {path for path in files if parent_of(path) in directories} if directories else set()
+
+    # -- the steps --------------------------------------------------------------------------------
+
+    def _plan(self, compared: _Comparison, *, is_complete: bool = False) -> list[str]:
+        """Return the steps, and set :attr:`only_step`. ``is_complete`` says that the partial has
+        all new entries."""
+        differences, found = compared.differences, compared.found
+        self.only_step = "" if "" in differences.paths else None
+        if "" in differences.paths or "" not in differences:
+            return [*differences.topmost()]
+        if self._written is not None:
+            if not self._must_merge(compared, self._written):
+                step = differences.step_for("", lambda one: self._can_move(one, found))
+                self.only_step = step if self._is_atomic(step, found) else None
+            return [*differences.topmost()] if self.only_step is None else [self.only_step]
+        steps: list[str] = []
+        for whole in filter(differences.__contains__, self._wholes(differences, is_complete)):
+            if self._by_file:
+                steps += filter(self._may_change, differences.topmost(whole))
+            else:  # a kill must not leave a tree that looks whole, and lacks a directory
+                step = differences.step_for(whole, lambda one: self._can_move(one, found))
+                steps.append(step if self._is_atomic(step, found) else whole)
+        return steps
+
+    def _wholes(self, differences: Differences, is_complete: bool) -> Iterable[str]:
+        """Return the entries of which each must change at one moment."""
+        part = self._partial.path
+        if self._include:
+            chosen = selected_entries(part if is_complete else None, self._top, self._include)
+            if chosen is not None:
+                return chosen
+        if is_filled(self._top) or part.parent == self._top:
+            return filter(self._may_change, differences.ways[""])
+        return [""]
+
+    def _may_change(self, path: str) -> bool:
+        """Whether ``path`` is more than a partial or a volume's own entry, which a directory keeps
+        if it stays itself."""
+        name = path.rpartition("/")[2]
+        return path in self._wanted or (name not in KEPT and not is_partial(name))
+
+    def _is_atomic(self, step: str, found: Survey) -> bool:
+        is_directory = step in self._directories or found.is_directory(step)
+        return not (is_directory and step in self._wanted and found.has(step)) or self._exchanges
+
+    def _must_merge(self, compared: _Comparison, written: WrittenVersions) -> bool:
+        """Whether a follower must replace each file by itself (:mod:`peer.files.keeping`)."""
+        found = compared.found
+        if self._by_file or must_stay(self._top):
+            return True
+        if len({found.others[directory].st_dev for directory in found.entered}) > 1:
+            return True
+        return not all(map(written.lists, compared.extra))
+
+    def _can_move(self, path: str, found: Survey) -> bool:
+        """Whether this user can rename ``path``. A directory that moves has its ".." rewritten."""
+        changed = filter(found.is_directory, (parent_of(path), path))
+        return all(self._can_change(directory, found) for directory in changed)
+
+    def _can_change(self, directory: str, found: Survey) -> bool:
+        status = found.others[directory]
+        if os.geteuid() == 0 or status.st_uid == self._partial.volume.owner:
+            return True
+        place, is_sticky = self._inventory.place_of(directory), status.st_mode & stat.S_ISVTX
+        return not is_sticky and os.access(place, os.W_OK | os.X_OK, effective_ids=True)
+
+    @cached_property
+    def _exchanges(self) -> bool:
+        return exchanges_names(self._partial.path.parent)
+
+    # -- the end ----------------------------------------------------------------------------------
+
+    def complete(self, manifest: Manifest, on_piece: OnPiece) -> list[str]:
+        """Compare the destination with ``manifest`` again, set :attr:`steps`, and add to the
+        partial what those need. Return the directories that have gained entries.
+
+        Raises :class:`PartialChanged` if the partial lacks something that differs by now.
+        """
+        self._last = last = self._compare(manifest, self._survey(), on_piece, surely=True)
+        held = self._partial.selected
+        self._held = {manifest.files[number].path for number in held.files}
+        self._held.update(self._partial.directories, (link.path for link in held.links), [""])
+        if lacking := (last.differences.paths & self._wanted) - self._held:
+            raise self._upset(min(lacking))
+        steps = self._plan(last, is_complete=True)
+        new = [step for step in steps if step in self._wanted]
+        self.steps = Steps(new, set(filter(last.found.has, steps)))
+        replaced = at_or_below(new, self._directories)
+        directories = sorted(replaced.union(self._directories & last.differences.ways.keys()))
+        for directory in directories:
+            if directory not in self._held:
+                self._partial.make_directory(directory)
+        unchanged = self._files - last.differences.paths
+        moved = self._files_in(replaced, unchanged)
+        for path in (unchanged & self._held) - moved:
+            os.unlink(self._partial.path_of(path))
+        self.staying = unchanged - (moved & self._held)
+        self.arriving = self._files - self.staying
+        for path in sorted(moved - self._held):
+            self._link(path)
+        self._keep_symlinks_and_directories(replaced)
+        return [self._partial.path_of(directory) for directory in sorted(replaced)]
+
+    def _link(self, path: str) -> None:
+        place = self._partial.path_of(path)
+        try:
+            os.link(self._inventory.place_of(path), place, follow_symlinks=False)
+        except OSError as error:
+            if error.errno in NO_ROOM:
+                raise
+            self._inventory.upsets += UPSETS_MAX
+            raise self._upset(path, f"cannot be linked ({error.strerror})") from None
+        self.linked.append(path)
+        now, before = stamps_of(os.lstat(place)), self._last.found.files[path]
+        if not same_but_change_time(now, before):
+            raise self._upset(path)
+
+    def _keep_symlinks_and_directories(self, replaced: set[str]) -> None:
+        """Give the unchanged entries that cannot be linked their old times."""
+        found, differences = self._last.found, self._last.differences
+        links = [one for one in self._selected.links if parent_of(one.path) in replaced]
+        for link in links:
+            if link.path not in self._held:
+                os.symlink(link.target, self._partial.path_of(link.path))
+        for path in chain((link.path for link in links), replaced):
+            if path not in differences and (old := found.others.get(path)) is not None:
+                set_time(self._partial.path_of(path), old.st_mtime_ns)
+
+    def _upset(self, path: str, how: str = "has changed") -> PartialChanged:
+        self._inventory.upsets += 1
+        return PartialChanged(f"{self._inventory.place_of(path)} {how} during the update")
+
+    def old_time(self, path: str) -> int | None:
+        """Return the modification time that an arriving file must keep, if it is unchanged."""
+        found = self._last.found
+        return modification_time_in(found.files[path]) if path in self._last.equal else None
+
+    def not_synced(self) -> list[str]:
+        """Return the places of the entries that stay, and may not be on the disk yet."""
+        files = self._inventory.not_synced(self.staying)
+        directories = {"", *parents_of(files)} if files else ()
+        return [self._inventory.place_of(path) for path in chain(files, directories)]
+
+    def unlink(self) -> None:
+        """Take the hard links back after a failure, so that a kept partial holds no old file."""
+        for path in self.linked:
+            with suppress(OSError):
+                if os.lstat(place := self._partial.path_of(path)).st_nlink > 1:
+                    os.unlink(place)
+        self.restamp_linked()
+
+    def restamp_linked(self) -> None:
+        """Take the stamps of the files that were linked, once their second names are gone."""
+        while self.linked:
+            self._inventory.restamp(self.linked.pop())

@@ -1,0 +1,417 @@
+"""An update leaves the files alone that are right, and still shows one whole version at a time."""
+
+import errno
+import os
+import random
+import shutil
+import threading
+from functools import partial
+from pathlib import Path
+
+import pytest
+from destinations import ANN, BOB, as_user, copy, download, mode, needs_root, open_directory
+from edited_trees import (
+    DIRECTORY,
+    EDITS,
+    LARGE,
+    LONG_AGO_NS,
+    OLD,
+    Copy,
+    age,
+    changed_by,
+    described,
+    edited,
+    inodes,
+    published,
+    statuses,
+    with_new_date,
+)
+from waiting import LIMIT_S
+
+from peer.content.file_filter import patterns_of
+from peer.files import failpoints, resume, stamps, written
+from peer.files.destination import NoSpace
+from peer.files.partial import PartialChanged
+from peer.files.written import WrittenVersions
+from tracker_raft.errors import Damaged
+from tracker_raft.support.system import syscalls
+
+
+@pytest.fixture(autouse=True)
+def cache(tmp_path, monkeypatch):
+    monkeypatch.setenv("P2P_HASH_CACHE", str(tmp_path / "hashes"))
+
+
+@pytest.fixture(params=["get", "follow"])
+def follows(request):
+    return request.param == "follow"
+
+
+@pytest.fixture(params=[download, copy])
+def dest(request, follows, tmp_path):
+    (made := Copy(tmp_path, request.param, follows)).get(OLD)
+    return made
+
+
+@pytest.fixture
+def reads(tmp_path, monkeypatch):
+    """The old files that are opened to be hashed, by their names."""
+    if not stamps.are_reliable(tmp_path):
+        pytest.skip("the change times of this file system do not show every write")
+    names, plain_open, matches = [], resume._open, written._hashes_match
+
+    def opened(place):
+        if ".part" not in place:
+            names.append(Path(place).name)
+        return plain_open(place)
+
+    monkeypatch.setattr(resume, "_open", opened)
+    monkeypatch.setattr(
+        written,
+        "_hashes_match",
+        lambda place, *more: names.append(place.name) or matches(place, *more),
+    )
+    return names
+
+
+def look_after_each_call(monkeypatch, look):
+    """Call ``look`` wherever a kill could leave another tree."""
+
+    def looking(call, *arguments, **options):
+        call(*arguments, **options)
+        look()
+
+    for name in ("rename", "replace", "unlink", "rmdir", "link", "symlink", "mkdir"):
+        monkeypatch.setattr(os, name, partial(looking, getattr(os, name)))
+    monkeypatch.setattr(syscalls, "rename_with_flags", partial(looking, syscalls.rename_with_flags))
+
+
+def refuse(number):
+    def call(*_, **__):
+        raise OSError(number, os.strerror(number))
+
+    return call
+
+
+@pytest.mark.parametrize("edit", EDITS.values(), ids=EDITS)
+def test_only_the_changed_files_are_new_and_all_change_at_once(dest, edit, monkeypatch):
+    age(dest.place)
+    before, new, seen = inodes(dest.place), edited(OLD, edit), []
+    look_after_each_call(monkeypatch, lambda: seen.append(described(dest.place)))
+    dest.get(new)
+    assert described(dest.place) == new
+    assert [one for one in seen if one not in (OLD, new)] == []
+    assert with_new_date(dest.place) == changed_by(edit)
+    files = {x for x, value in new.items() if value and "->" not in value} - changed_by(edit)
+    assert {path: inodes(dest.place)[path] for path in files} == {x: before[x] for x in files}
+    assert {one.st_nlink for x, one in statuses(dest.place).items() if x in files} == {1}
+    assert [one.name for one in dest.place.parent.iterdir()] == ["dest"]
+
+
+def test_directories_stay_unless_they_hold_several_changes(dest):
+    age(dest.place)
+    before = inodes(dest.place)
+    dest.get(edited(OLD, EDITS["two in a directory"]))
+    after = inodes(dest.place)
+    assert [path for path in ("a", "b", "b/c", "hollow") if after[path] != before[path]] == ["a"]
+    dest.get(edited(OLD, {"top": "new"}))
+    assert statuses(dest.place)["b/c"].st_mtime_ns == LONG_AGO_NS
+
+
+def test_one_changed_file_needs_no_link(dest, monkeypatch):
+    monkeypatch.setattr(os, "link", lambda *_, **__: pytest.fail("a link was made"))
+    dest.get(new := edited(OLD, EDITS["one file"]))
+    assert described(dest.place) == new
+
+
+def test_a_volume_without_hard_links_gets_copies_with_the_old_dates(dest, monkeypatch):
+    age(dest.place)
+    monkeypatch.setattr(os, "link", refuse(errno.EPERM))
+    new, seen = edited(OLD, edit := EDITS["two far apart"]), []
+    look_after_each_call(monkeypatch, lambda: seen.append(described(dest.place)))
+    dest.get(new)
+    assert (described(dest.place), with_new_date(dest.place)) == (new, changed_by(edit))
+    assert [one for one in seen if one not in (OLD, new)] == []
+
+
+def test_a_volume_that_cannot_exchange_names_never_lacks_a_directory(tmp_path, monkeypatch):
+    (dest := Copy(tmp_path, download, follows=False)).get(OLD)
+    age(dest.place)
+    monkeypatch.setattr(syscalls, "rename_with_flags", refuse(errno.EINVAL))
+    new, seen = edited(OLD, edit := EDITS["two in a directory"]), []
+    look_after_each_call(monkeypatch, lambda: seen.append(described(dest.place)))
+    dest.get(new)
+    assert (described(dest.place), with_new_date(dest.place)) == (new, changed_by(edit))
+    assert [one for one in seen if one not in (OLD, new, {})] == []
+
+
+def test_a_file_with_a_second_name_is_copied_and_keeps_its_date(dest, tmp_path):
+    age(dest.place)
+    os.link(dest.place / "b/four", tmp_path / "in a store")
+    dest.get(edited(OLD, edit := EDITS["one file"]))
+    assert (tmp_path / "in a store").stat().st_nlink == 1
+    assert with_new_date(dest.place) == changed_by(edit)
+
+
+def test_a_reader_of_a_replaced_file_keeps_the_old_bytes(dest):
+    with (dest.place / "large").open() as file:
+        dest.get(edited(OLD, {"large": LARGE[:-4] + "new\n"}))
+        assert file.read() == LARGE
+
+
+def test_an_update_needs_room_only_for_the_changed_files(tmp_path, follows, monkeypatch):
+    (dest := Copy(tmp_path, download, follows)).get(OLD)
+    dest.get(new := edited(OLD, EDITS["two far apart"]), free=lambda _: 100)
+    assert described(dest.place) == new
+    monkeypatch.setattr(os, "link", refuse(errno.EPERM))
+    with pytest.raises(NoSpace):
+        dest.get(OLD, free=lambda _: 100)
+
+
+def test_no_file_that_stays_is_read_also_after_it_was_linked(dest, reads):
+    dest.get(OLD)  # a first copy need not wait until the stamps of small files count
+    entries = OLD
+    for edit in ("two far apart", "one file", "two in a directory", "a new file"):
+        reads.clear()
+        dest.get(entries := edited(entries, {x: y + edit for x, y in EDITS[edit].items()}))
+        assert set(reads) <= {Path(path).name for path in EDITS[edit]}
+
+
+def test_a_follower_reads_a_replaced_file_once(tmp_path, reads):
+    (dest := Copy(tmp_path, download, follows=True)).get(OLD)
+    reads.clear()
+    dest.get(edited(OLD, {"large": LARGE[:-4] + "new\n"}))
+    assert reads.count("large") == 1
+
+
+def test_verify_reads_every_file(dest, reads):
+    dest.get(OLD)
+    reads.clear()
+    dest.get(edited(OLD, EDITS["a new file"]), verify=True)
+    assert set(reads) == {"top", "large", "one", "two", "three", "run", "four"}
+
+
+def rewrite_secretly(place, text):
+    before = place.stat()
+    place.write_text(text)
+    os.utime(place, ns=(before.st_atime_ns, before.st_mtime_ns))
+
+
+def test_a_file_that_was_rewritten_under_its_old_date_is_replaced(dest):
+    dest.get(entries := edited(OLD, EDITS["two far apart"]))
+    rewrite_secretly(dest.place / "b/four", "x")
+    dest.get(entries := edited(entries, EDITS["a new file"]))
+    assert described(dest.place) == entries | ({"b/four.kept": "x"} if dest.follows else {})
+
+
+def hide_change_times(monkeypatch):
+    """Stand in for a write that leaves no trace, as one through a memory mapping may."""
+    plain = os.lstat
+
+    def lstat(*arguments, **options):
+        found = plain(*arguments, **options)
+        times = {"st_atime_ns": 1, "st_mtime_ns": found.st_mtime_ns, "st_ctime_ns": 1}
+        return os.stat_result(found, {**times, "st_blocks": found.st_blocks})
+
+    monkeypatch.setattr(os, "lstat", lstat)
+
+
+def test_unreliable_stamps_spare_no_file(tmp_path, follows, monkeypatch):
+    monkeypatch.setattr(stamps, "RELIABLE", ())
+    hide_change_times(monkeypatch)
+    (dest := Copy(tmp_path, download, follows)).get(OLD)
+    dest.get(OLD)
+    rewrite_secretly(dest.place / "b/four", "x")
+    dest.get(edited(OLD, EDITS["one file"]))
+    assert described(dest.place)["b/four"] == "4"
+
+
+@pytest.mark.parametrize("edit", [{"b/four": "new"}, {"b/four": ...}])
+@pytest.mark.parametrize("bring", [download, copy])
+def test_a_follower_destroys_no_file_on_the_word_of_its_stamps(tmp_path, bring, edit, monkeypatch):
+    hide_change_times(monkeypatch)
+    (dest := Copy(tmp_path, bring, follows=True)).get(OLD)
+    dest.get(OLD)
+    rewrite_secretly(dest.place / "b/four", "x")
+    dest.get(edited(OLD, edit))
+    assert "x" in described(dest.place).values()
+
+
+@pytest.mark.parametrize("harm", [Path.unlink, lambda place: place.write_text("x")])
+def test_a_file_that_changes_during_the_fetch_does_not_stay(tmp_path, follows, harm):
+    (dest := Copy(tmp_path, download, follows)).get(OLD)
+    new = edited(OLD, EDITS["two far apart"])
+    with dest.store(new) as store, pytest.raises(PartialChanged, match="b/four has changed"):
+        store.finish(confirm=lambda: harm(dest.place / "b/four"))
+    assert described(dest.place)["a/one"] == "1"
+    dest.get(new)
+    assert described(dest.place).items() >= new.items()
+
+
+def test_a_file_that_appears_during_the_fetch_goes_with_the_same_step(tmp_path):
+    (dest := Copy(tmp_path, download, follows=False)).get(OLD)
+    with dest.store(new := edited(OLD, EDITS["one file"])) as store:
+        store.finish(confirm=(dest.place / "b/mine").touch)
+    assert described(dest.place) == new
+
+
+def test_a_save_just_before_the_one_rename_is_kept(tmp_path, monkeypatch):
+    (dest := Copy(tmp_path, download, follows=True)).get(OLD)
+    rename = syscalls.rename_with_flags
+
+    def save_first(new, old, flags):
+        if old == dest.place / "a/one":
+            old.write_text("mine")
+        rename(new, old, flags)
+
+    monkeypatch.setattr(syscalls, "rename_with_flags", save_first)
+    dest.get(new := edited(OLD, EDITS["one file"]))
+    assert described(dest.place) == new | {"a/one.kept": "mine"}
+
+
+def test_a_follower_beside_own_files_keeps_dates_and_directories(tmp_path, reads):
+    (dest := Copy(tmp_path, download, follows=True)).get(OLD)
+    own = {"mine/notes": LARGE + "!", "b/mine": "m"}
+    published(tmp_path / "own", own)
+    shutil.copytree(tmp_path / "own", dest.place, dirs_exist_ok=True)
+    age(dest.place)
+    before = inodes(dest.place)
+    dest.get(new := edited(OLD, edit := EDITS["two in a directory"] | {"b/four": ...}))
+    assert (described(dest.place), with_new_date(dest.place)) == (new | own, changed_by(edit))
+    assert inodes(dest.place)["a"] == before["a"]
+    assert "notes" not in reads
+
+
+@pytest.mark.parametrize("include", [["a"], ["a/*"], patterns_of((), ["top"])])
+@pytest.mark.parametrize("bring", [download, copy])
+def test_a_selected_part_keeps_its_dates_too(tmp_path, bring, include):
+    (dest := Copy(tmp_path, bring, follows=False)).get(OLD)
+    age(dest.place)
+    edit = {"a/one": "new", "a/two": ..., "a/five": "5"}
+    dest.get(edited(OLD, edit | {"top": "not selected"}), include=include)
+    assert (described(dest.place), with_new_date(dest.place)) == (
+        edited(OLD, edit),
+        changed_by(edit),
+    )
+
+
+def test_a_resumed_file_gets_the_time_of_its_arrival(tmp_path, follows):
+    (dest := Copy(tmp_path, download, follows)).get(OLD)
+    with dest.store(new := edited(OLD, edit := EDITS["one file"])) as store:
+        pass
+    age(store.part)
+    age(dest.place)
+    dest.get(new)
+    assert with_new_date(dest.place) == changed_by(edit)
+
+
+def test_the_pieces_of_a_file_that_stays_are_served_until_it_changes(tmp_path):
+    (dest := Copy(tmp_path, download, follows=False)).get(OLD)
+    with dest.store(edited(OLD, EDITS["one file"])) as store:
+        run = store.manifest.pieces.pieces_of(store.manifest.number_of("top"))
+        span, view = next(store.manifest.pieces.spans(run.first, 1)), memoryview(bytearray(1))
+        store.read(span, view)
+        assert view == b"t"
+        (dest.place / "top").write_text("private")
+        with pytest.raises(Damaged):
+            store.read(span, view)
+
+
+def test_two_updates_at_once_leave_one_whole_version(tmp_path, monkeypatch):
+    (dest := Copy(tmp_path, download, follows=False)).get(OLD)
+    first, second = edited(OLD, {"a/one": "new"}), edited(OLD, {"b/four": "new"})
+    is_waiting, outcomes = threading.Event(), []
+
+    def finish_second(store):
+        try:
+            store.finish(verifying=is_waiting.set)
+        except PartialChanged as error:
+            outcomes.append(error)
+        is_waiting.set()
+
+    with dest.store(first) as one, dest.store(second) as other:
+        thread = threading.Thread(target=finish_second, args=[other])
+
+        def begin_second(name, _=1):
+            if name == "update.linked" and threading.current_thread() is not thread:
+                thread.start()
+                assert is_waiting.wait(LIMIT_S)
+
+        monkeypatch.setattr(failpoints, "reach", begin_second)
+        one.finish()
+        thread.join()
+    assert (described(dest.place), len(outcomes)) == (first, 1)
+
+
+def test_files_that_stay_are_synced_once(dest, monkeypatch):
+    synced, fsync = [], os.fsync
+    monkeypatch.setattr(os, "fsync", lambda fd: synced.append(os.fstat(fd).st_ino) or fsync(fd))
+    dest.get(edited(OLD, EDITS["one file"]))
+    assert inodes(dest.place)["b/four"] in synced
+    synced.clear()
+    dest.get(OLD)
+    assert (inodes(dest.place)["b/four"] in synced) is not stamps.are_reliable(dest.place)
+
+
+@needs_root
+@pytest.mark.parametrize("edit", ["one file", "two far apart", "a deleted directory"])
+def test_read_only_directories_stay_read_only(follows, edit):
+    with open_directory() as top, as_user(ANN):
+        (dest := Copy(top, download, follows)).get(OLD)
+        record = WrittenVersions(dest.place) if follows else None
+        if record is not None:
+            record.add(published(top / "source", OLD).manifest)
+        for directory in ("a", "b/c", "b", ""):
+            (dest.place / directory).chmod(0o555)
+        download(
+            published(top / "source", new := edited(OLD, EDITS[edit])), dest.place, written=record
+        )
+        assert described(dest.place) == new
+        assert {mode(dest.place / directory) for directory in ("a", "b", "")} == {0o555}
+        assert [one.name for one in dest.place.parent.iterdir()] == ["dest"]
+
+
+@needs_root
+def test_the_files_of_another_user_are_copied_where_they_cannot_stay():
+    with open_directory() as top:
+        (dest := Copy(top, download, follows=False)).get(OLD)
+        dest.place.parent.chmod(0o777)
+        os.chown(dest.place, BOB, BOB)
+        age(dest.place)
+        version = published(top / "source", new := edited(OLD, edit := EDITS["one file"]))
+        with as_user(BOB):
+            download(version, dest.place)
+        assert (described(dest.place), with_new_date(dest.place)) == (new, changed_by(edit))
+
+
+def random_tree(dice, old):
+    """Make a few random changes, and drop whatever they conflict with."""
+    entries = dict(old)
+    for _ in range(dice.choice([1, 1, 2, 3, 8])):
+        path = "/".join(dice.choices("abc", k=dice.randint(1, 3)))
+        entries = {
+            one: value
+            for one, value in entries.items()
+            if not f"{one}/".startswith(f"{path}/") and not path.startswith(f"{one}/")
+        }
+        value = dice.choice([..., DIRECTORY, "", "x", "y", "#!x", "->a", LARGE, LARGE + "!"])
+        entries = edited(entries, {path: value})
+    return entries | {"anchor": "stays"}
+
+
+@pytest.mark.parametrize("seed", range(6))
+def test_any_sequence_of_versions_arrives_whole_and_keeps_dates(dest, seed, monkeypatch):
+    dice, old, seen = random.Random(seed), OLD, []
+    look_after_each_call(monkeypatch, lambda: seen.append(described(dest.place)))
+    for _ in range(12):
+        before, new = statuses(dest.place), random_tree(dice, old)
+        version = published(dest.top / "source", new)
+        seen.clear()
+        dest.bring(version, dest.place, **dest.options())
+        assert described(dest.place) == new
+        assert [one for one in seen if one not in (old, new)] == []
+        kept = [x for x, value in new.items() if value is not DIRECTORY and old.get(x) == value]
+        after = statuses(dest.place)
+        assert [after[x].st_mtime_ns for x in kept] == [before[x].st_mtime_ns for x in kept]
+        assert [one.name for one in dest.place.parent.iterdir()] == ["dest"]
+        old = new
