@@ -105,7 +105,7 @@ def _exchange(
 
 def _remove_all(part: Path, destination: Path, gone: set[str], by_file: bool) -> None:
     for path in sorted(gone):
-        if not by_file and is_directory(destination / path):  # so that it goes in one step
+        if not by_file:  # so a directory goes in one step, and NFS leaves no open file here
             make_writable(destination / path)
             with contextlib.suppress(OSError):
                 (destination / path).rename(part / os.urandom(8).hex())

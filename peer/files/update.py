@@ -41,7 +41,13 @@ from peer.files.merging import Steps, selected_entries
 from peer.files.partial import Partial, PartialChanged
 from peer.files.resume import Found, PossiblePiece
 from peer.files.survey import Survey
-from peer.files.volume import NO_ROOM, exchanges_names, shows_executables, takes_links
+from peer.files.volume import (
+    NO_ROOM,
+    exchanges_names,
+    hides_open_files,
+    shows_executables,
+    takes_links,
+)
 
 if TYPE_CHECKING:
     from peer.files.written import WrittenVersions
@@ -217,15 +223,15 @@ class Update:
         if self._written is not None:
             if not self._must_merge(compared, self._written):
                 step = differences.step_for("", lambda one: self._can_move(one, found))
-                self.only_step = step if self._is_atomic(step, found) else None
+                self.only_step = step if self._is_clean(step, found) else None
             return [*differences.topmost()] if self.only_step is None else [self.only_step]
         steps: list[str] = []
         for whole in filter(differences.__contains__, self._wholes(differences, is_complete)):
             if self._by_file:
                 steps += filter(self._may_change, differences.topmost(whole))
-            else:  # a kill must not leave a tree that looks whole, and lacks a directory
+            else:
                 step = differences.step_for(whole, lambda one: self._can_move(one, found))
-                steps.append(step if self._is_atomic(step, found) else whole)
+                steps.append(step if self._is_clean(step, found) else whole)
         return steps
 
     def _wholes(self, differences: Differences, is_complete: bool) -> Iterable[str]:
@@ -245,9 +251,13 @@ class Update:
         name = path.rpartition("/")[2]
         return path in self._wanted or (name not in KEPT and not is_partial(name))
 
-    def _is_atomic(self, step: str, found: Survey) -> bool:
-        is_directory = step in self._directories or found.is_directory(step)
-        return not (is_directory and step in self._wanted and found.has(step)) or self._exchanges
+    def _is_clean(self, step: str, found: Survey) -> bool:
+        """Whether the volume makes ``step`` at one moment, and leaves nothing in its directory."""
+        if step not in self._wanted or not found.has(step):
+            return True
+        if step in self._directories or found.is_directory(step):
+            return self._exchanges
+        return self._written is not None or not self._hides_open_files
 
     def _must_merge(self, compared: _Comparison, written: WrittenVersions) -> bool:
         """Whether a follower must replace each file by itself (:mod:`peer.files.keeping`)."""
@@ -273,6 +283,10 @@ class Update:
     @cached_property
     def _exchanges(self) -> bool:
         return exchanges_names(self._partial.path.parent)
+
+    @cached_property
+    def _hides_open_files(self) -> bool:
+        return hides_open_files(self._partial.path.parent)
 
     # -- the end ----------------------------------------------------------------------------------
 

@@ -130,6 +130,21 @@ def exchanges_names(directory: Path) -> bool:
     return False
 
 
+def hides_open_files(directory: Path) -> bool:
+    """Return whether a file in ``directory`` that is deleted while it is open stays there under
+    another name, as on NFS and most FUSE mounts."""
+    top = _probe_in(directory)
+    try:
+        top.mkdir()
+        with _new_file(top) as (_, path):
+            path.unlink()
+            return any(top.iterdir())
+    except OSError:
+        return True
+    finally:
+        remove(top)
+
+
 def shows_executables(directory: Path) -> bool:
     """Return whether a new file in ``directory`` shows if it was created as executable."""
 

@@ -333,7 +333,9 @@ def test_a_partial_that_is_not_resumed_is_named(folder, tmp_path, caplog):
     content = content_id((scanned := version(tmp_path, "one")).manifest.encode())
     (usual := part_path(folder / "copy", content)).write_text("on")
     download(scanned, folder / "copy")
-    fetched = SimpleNamespace(path=folder / "copy", content=content, record=None)
+    fetched = SimpleNamespace(
+        path=folder / "copy", content=content, record=None, binding_age_s=None
+    )
     clear_left_partials(None, SimpleNamespace(offline=True), fetched)
     assert f"{usual}: left by an interrupted fetch" in caplog.text
 
@@ -343,7 +345,9 @@ def test_a_replaced_version_with_an_open_file_goes_with_a_later_fetch(folder, tm
     def update(text):
         download(scanned := version(tmp_path, text, "x"), folder / "copy")
         content = content_id(scanned.manifest.encode())
-        fetched = SimpleNamespace(path=folder / "copy", content=content, record=None)
+        fetched = SimpleNamespace(
+            path=folder / "copy", content=content, record=None, binding_age_s=None
+        )
         clear_left_partials(None, SimpleNamespace(offline=True), fetched)
 
     update("one")

@@ -277,8 +277,10 @@ def test_an_update_without_link_shares_no_file_with_the_store(world: World, is_n
         if follows:
             to, peer = world.directory / "job", world.job
             run = following.follow("m", to, peer=peer, client=world.trackers, **options)
+            world.trackers.away = True  # this stand-in cannot be watched
             with closing(run):
                 next(run)
+            world.trackers.away = False
         else:
             world.get(**options)
 
