@@ -536,8 +536,8 @@ class Peer(FleetCalls, OriginCalls):
             include: Take only the matching files of a directory. One pattern or a list, such as
                 ``"*.json"``.
             exclude: Leave out the matching files of a directory.
-            update: Replace other files at ``dest`` once the download is complete. With ``include``,
-                only matching files change.
+            update: Replace the files at ``dest`` that differ, once the download is complete. With
+                ``include``, only matching files change.
             sequential: Fetch the pieces in order.
             seed: Serve the files to other peers, until the result or this peer is closed.
             progress: Receives a :class:`Progress` about ten times a second.
@@ -548,7 +548,7 @@ class Peer(FleetCalls, OriginCalls):
             timeout_s: The former name of ``stall_timeout_s``.
             cancel: Set this event from another thread to stop the call.
             link: Make read-only hard links to the agent's store instead of copies.
-            verify: Hash all written or hard-linked files again, even without a sign of change.
+            verify: Hash every file, even one that is hard-linked or shows no sign of change.
             local: Pieces that this host already has. The agent uses it.
             previous: The base for deltas, instead of the files that ``update`` replaces.
             on_start: Receives the :class:`Download` when it starts.

@@ -182,10 +182,10 @@ def fetch(
         include: Take only the matching files of a directory. One pattern or a list, such as
             ``"*.json"``.
         exclude: Leave out the matching files of a directory.
-        update: Replace other files at ``dest`` once the download is complete. With ``include``,
-            only matching files change. The call logs a warning if it deletes files.
+        update: Replace the files at ``dest`` that differ, once the download is complete. With
+            ``include``, only matching files change. The call logs a warning if it deletes files.
         link: Make read-only hard links to the agent's store instead of copies.
-        verify: Hash all written or hard-linked files again, even without a sign of change.
+        verify: Hash every file, even one that is hard-linked or shows no sign of change.
         progress: Receives a :class:`Progress` about ten times a second.
         durable: Sync the files to disk before they appear, even if they replace nothing.
         stall_timeout_s: Fail after this time without progress, such as ``"2m"``. The default is 30

@@ -72,8 +72,8 @@ SEED_CURE = "To serve them again, repeat the command with --update, which drops 
 @click.option(
     "--update",
     is_flag=True,
-    help="Replace the destination, and delete files that the version lacks. With --include, only "
-    "matching files change.",
+    help="Replace the files that differ, and delete those that the version lacks. With --include, "
+    "only matching files change.",
 )
 @click.option(
     "--include",
@@ -98,7 +98,7 @@ SEED_CURE = "To serve them again, repeat the command with --update, which drops 
 @click.option(
     "--verify",
     is_flag=True,
-    help="Read the files back and hash them, also with --link. Damaged files are fetched again.",
+    help="Read and hash every file, also with --update or --link. Damaged files are fetched again.",
 )
 @click.option("--sequential", is_flag=True, help="Fetch the pieces in order.")
 @click.option("--seed", is_flag=True, help="Serve the files afterwards, until Ctrl-C.")
