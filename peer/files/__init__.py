@@ -35,8 +35,8 @@ These modules fetch:
 These modules let an update leave the unchanged files alone:
 
 1. :mod:`.update` compares the destination with the version, by a :mod:`.survey` of its entries.
-   :mod:`.differences` finds the smallest entry to replace, and :mod:`.turns` keeps two updates from
-   mixing their versions.
+   :mod:`.steps` chooses the renames for their :mod:`.differences`, and :mod:`.turns` keeps two
+   updates from mixing their versions.
 2. :mod:`.inventory` knows the bytes of the files from their :mod:`.stamps`, and :mod:`.arrivals`
    adds the new files to it.
 

@@ -7,7 +7,7 @@ Rules
 * The destination is compared twice. The first time decides what goes into the partial. Only the
   second one, just before the move, decides what stays. If more differs by then, the fetch repeats.
 * What changes at one moment without this module still does, in the smallest step that can do it
-  (:mod:`peer.files.differences`). If that step replaces a directory, the files that stay in it get
+  (:mod:`peer.files.steps`). If that step replaces a directory, the files that stay in it get
   hard links in the partial. Where that is impossible they are copied.
 * A copy of an unchanged file keeps its modification time. A changed file gets that of its arrival.
 * No file of the destination is ever opened for writing.
@@ -19,32 +19,28 @@ Rules
 from __future__ import annotations
 
 import os
-import stat
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from functools import cached_property
 from itertools import chain
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final
 
 from peer.content.file_filter import FileSelection
 from peer.content.manifest import Kind, Manifest, Symlink, parents_of
 from peer.content.pieces import HASH_BYTES
 from peer.content.ranges import Ranges
 from peer.files.arrivals import set_time
-from peer.files.destination import is_filled, is_partial, must_stay
 from peer.files.differences import Differences, at_or_below, parent_of
-from peer.files.final_name import KEPT
 from peer.files.hash_cache import modification_time_in, same_but_change_time, size_in, stamps_of
 from peer.files.inventory import Inventory, OnPiece
 from peer.files.leftovers import drop_links
-from peer.files.merging import Steps, selected_entries
+from peer.files.merging import Steps
 from peer.files.partial import Partial, PartialChanged
 from peer.files.resume import Found, PossiblePiece
+from peer.files.steps import Comparison, Planner
 from peer.files.survey import Survey
 from peer.files.volume import (
     NO_ROOM,
-    exchanges_names,
-    hides_open_files,
     shows_executables,
     takes_links,
 )
@@ -58,15 +54,6 @@ further change can fail it then."""
 OTHERS_FACTOR: Final = 16
 """Files that an update neither needs nor deletes are searched for equal pieces only if they are at
 most this many times as large as what is missing."""
-
-
-class _Comparison(NamedTuple):
-    found: Survey
-    equal: set[str]
-    """The files that have the right bytes and mode."""
-    extra: set[str]
-    """The entries that the version, or its selected part, lacks."""
-    differences: Differences
 
 
 class Update:
@@ -88,12 +75,18 @@ class Update:
         by_file: bool,
     ) -> None:
         self._inventory, self._partial, self._manifest = inventory, partial, manifest
-        self._include, self._written, self._by_file = include, written, by_file
+        self._include, self._written = include, written
         self._top, self._selected = partial.final, partial.selected
         self._is_tree = manifest.kind is Kind.TREE
         self._files = {manifest.files[number].path for number in self._selected.files}
         self._directories = {"", *partial.directories} if self._is_tree else set()
         self._wanted = self._files.union(self._directories, (x.path for x in self._selected.links))
+        self._planner = Planner(
+            *(partial, self._wanted, self._directories),
+            include=include,
+            written=written,
+            by_file=by_file,
+        )
         self.staying: set[str] = set()
         """The files that are left out of the partial."""
         self.arriving: set[str] = set()
@@ -114,7 +107,8 @@ class Update:
         if not self._is_tree or self._inventory.upsets >= UPSETS_MAX:
             return self._selected
         self.staying = first.equal - found.shared
-        if moved := self._files_in(at_or_below(self._plan(first), self._directories), self.staying):
+        replaced = at_or_below(self._planner.plan(first, is_complete=False)[0], self._directories)
+        if moved := self._files_in(replaced, self.staying):
             if not takes_links(self._partial.path.parent):
                 self.staying -= moved
             elif os.geteuid() != 0:  # the kernel may refuse a link to another user's file
@@ -181,7 +175,7 @@ class Update:
 
     def _compare(
         self, manifest: Manifest, found: Survey, on_piece: OnPiece, *, surely: bool
-    ) -> _Comparison:
+    ) -> Comparison:
         entries = map(manifest.files.__getitem__, self._selected.files)
         equal = self._inventory.equal(
             entries,
@@ -196,7 +190,7 @@ class Update:
         paths.update(extra, (one.path for one in self._selected.links if not self._has(one, found)))
         if not self._is_tree:
             paths.add("")
-        return _Comparison(found, equal, extra, Differences(paths))
+        return Comparison(found, equal, extra, Differences(paths))
 
     @cached_property
     def _by_mode(self) -> bool:
@@ -210,83 +204,6 @@ class Update:
 
     def _files_in(self, directories: set[str], files: set[str]) -> set[str]:
         return {path for path in files if parent_of(path) in directories} if directories else set()
-
-    # -- the steps --------------------------------------------------------------------------------
-
-    def _plan(self, compared: _Comparison, *, is_complete: bool = False) -> list[str]:
-        """Return the steps, and set :attr:`only_step`. ``is_complete`` says that the partial has
-        all new entries."""
-        differences, found = compared.differences, compared.found
-        self.only_step = "" if "" in differences.paths else None
-        if "" in differences.paths or "" not in differences:
-            return [*differences.topmost()]
-        if self._written is not None:
-            if not self._must_merge(compared, self._written):
-                step = differences.step_for("", lambda one: self._can_move(one, found))
-                self.only_step = step if self._is_clean(step, found) else None
-            return [*differences.topmost()] if self.only_step is None else [self.only_step]
-        steps: list[str] = []
-        for whole in filter(differences.__contains__, self._wholes(differences, is_complete)):
-            if self._by_file:
-                steps += filter(self._may_change, differences.topmost(whole))
-            else:
-                step = differences.step_for(whole, lambda one: self._can_move(one, found))
-                steps.append(step if self._is_clean(step, found) else whole)
-        return steps
-
-    def _wholes(self, differences: Differences, is_complete: bool) -> Iterable[str]:
-        """Return the entries of which each must change at one moment."""
-        part = self._partial.path
-        if self._include:
-            chosen = selected_entries(part if is_complete else None, self._top, self._include)
-            if chosen is not None:
-                return chosen
-        if is_filled(self._top) or part.parent == self._top:
-            return filter(self._may_change, differences.ways[""])
-        return [""]
-
-    def _may_change(self, path: str) -> bool:
-        """Whether ``path`` is more than a partial or a volume's own entry, which a directory keeps
-        if it stays itself."""
-        name = path.rpartition("/")[2]
-        return path in self._wanted or (name not in KEPT and not is_partial(name))
-
-    def _is_clean(self, step: str, found: Survey) -> bool:
-        """Whether the volume makes ``step`` at one moment, and leaves nothing in its directory."""
-        if step not in self._wanted or not found.has(step):
-            return True
-        if step in self._directories or found.is_directory(step):
-            return self._exchanges
-        return self._written is not None or not self._hides_open_files
-
-    def _must_merge(self, compared: _Comparison, written: WrittenVersions) -> bool:
-        """Whether a follower must replace each file by itself (:mod:`peer.files.keeping`)."""
-        found = compared.found
-        if self._by_file or must_stay(self._top):
-            return True
-        if len({found.others[directory].st_dev for directory in found.entered}) > 1:
-            return True
-        return not all(map(written.lists, compared.extra))
-
-    def _can_move(self, path: str, found: Survey) -> bool:
-        """Whether this user can rename ``path``. A directory that moves has its ".." rewritten."""
-        changed = filter(found.is_directory, (parent_of(path), path))
-        return all(self._can_change(directory, found) for directory in changed)
-
-    def _can_change(self, directory: str, found: Survey) -> bool:
-        status = found.others[directory]
-        if os.geteuid() == 0 or status.st_uid == self._partial.volume.owner:
-            return True
-        place, is_sticky = self._inventory.place_of(directory), status.st_mode & stat.S_ISVTX
-        return not is_sticky and os.access(place, os.W_OK | os.X_OK, effective_ids=True)
-
-    @cached_property
-    def _exchanges(self) -> bool:
-        return exchanges_names(self._partial.path.parent)
-
-    @cached_property
-    def _hides_open_files(self) -> bool:
-        return hides_open_files(self._partial.path.parent)
 
     # -- the end ----------------------------------------------------------------------------------
 
@@ -302,7 +219,7 @@ class Update:
         self._held.update(self._partial.directories, (link.path for link in held.links), [""])
         if lacking := (last.differences.paths & self._wanted) - self._held:
             raise self._upset(min(lacking))
-        steps = self._plan(last, is_complete=True)
+        steps, self.only_step = self._planner.plan(last, is_complete=True)
         new = [step for step in steps if step in self._wanted]
         self.steps = Steps(new, set(filter(last.found.has, steps)))
         replaced = at_or_below(new, self._directories)
