@@ -47,7 +47,7 @@ AFTER_EVENT: Final = 0.25, 10
 least this multiple of the time that a listing takes."""
 UNNOTIFIED: Final = 1.0, 50
 """The same between two listings of an idle path whose changes the system may miss."""
-NOTIFIED: Final = 10.0, 500
+NOTIFIED: Final = 10.0, 1000
 """The same for any other path."""
 NAME_S: Final = 10.0
 """The interval at which an idle share asks whether somebody else has published its name."""
