@@ -214,7 +214,7 @@ class Tree:
 
     def _read_all(self) -> None:
         self.was_all_reported = False
-        self._before, self.entries = {**self.entries}, {}
+        self._before, self.entries = {**self.entries, **self._before}, {}
         self._unwatched = self._watch.keys()
         found = self.found
         for table in (self._folders, self._errors, self._leads_to, self._unsure, found.rules):

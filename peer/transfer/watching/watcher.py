@@ -251,7 +251,7 @@ class Watcher:
             self._warn(self._settling.unreadable(str(error), time.monotonic()))
             wait_s = self._pause_s(UNNOTIFIED)
         else:
-            wait_s = self._wait_s(written | tree.being_written())
+            wait_s = self._wait_s(written)
         try:
             if wait_s == 0:
                 wait_s = self._publish()
