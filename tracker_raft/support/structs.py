@@ -95,8 +95,12 @@ def _state(self: Any) -> list[object]:
 
 
 def _restore(self: Any, state: list[object]) -> None:
-    for field, value in zip(dataclasses.fields(self), state, strict=False):
-        object.__setattr__(self, field.name, value)
+    """A field that an earlier release did not pickle gets its default."""
+    fields = dataclasses.fields(self)
+    values = [*state, *(field.default for field in fields[len(state) :])]
+    for field, value in zip(fields, values, strict=False):
+        if value is not dataclasses.MISSING:
+            object.__setattr__(self, field.name, value)
 
 
 if TYPE_CHECKING:

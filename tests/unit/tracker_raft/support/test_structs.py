@@ -99,3 +99,13 @@ def test_methods_of_the_class_itself_stay():
             return 5
 
     assert (repr(Point(1)), hash(Point(1))) == ("own", 5)
+
+
+def test_a_field_that_an_old_pickle_lacks_gets_its_default():
+    @structs.dataclass(frozen=True, slots=True)
+    class Grown:
+        old: int
+        new: str = "default"
+
+    (loaded := Grown.__new__(Grown)).__setstate__([1])
+    assert loaded == Grown(1)
