@@ -138,6 +138,17 @@ def test_a_first_copy_outlasts_edits_and_takes_each_piece_once(office, caplog, h
     assert len(warnings) <= 1
 
 
+def test_an_update_outlasts_edits_and_takes_only_what_is_new(office):
+    office.bob.fetch("docs", office.copy)
+    office.save("second film", second := random.Random(2).randbytes(len(FILM)))
+    wait_until(lambda: office.shared.version == 2, "the next version")
+    office.rest()
+    office.written.clear()
+    office.edit_before_downloads(3)
+    assert office.bob.fetch("docs", office.copy, update=True).version == 6
+    assert office.is_copied(office.copy) and sum(office.written) < 1.5 * len(second)
+
+
 @pytest.mark.extended
 @pytest.mark.seconds(30)
 def test_a_first_copy_outlasts_over_a_hundred_versions(office):
