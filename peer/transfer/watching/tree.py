@@ -69,8 +69,9 @@ class Tree:
         self._watch = watch
         self._folders: dict[str, _Folder] = {}
         self._errors: dict[str, P2PError] = {}
-        self._leads_to: dict[str, tuple[int, int]] = {}
-        """The device and inode of the top, and of each directory that is reached by a symlink."""
+        self._leads_to: dict[str, tuple[int, int] | None] = {}
+        """The device and inode of the top, and of each followed symlink that is not listed as a
+        file. Whether patterns leave a symlink out depends on its target."""
         self._unsure: set[str] = set()
         """The files that may change without a report, through another name or a symlink."""
         self._is_known = False
@@ -140,10 +141,7 @@ class Tree:
             return True
 
     def _leads_elsewhere(self, path: str) -> bool:
-        try:
-            return _identity(os.stat(f"{self.top}/{path}")) != self._leads_to[path]
-        except OSError:
-            return True
+        return _identity(f"{self.top}/{path}") != self._leads_to[path]
 
     # -- looking ----------------------------------------------------------------------------------
 
@@ -292,6 +290,8 @@ class Tree:
             self._note_error(path, error)
             return None
         if one is None:
+            if self.found.follow_links and entry.is_symlink():
+                self._leads_to[path] = _identity(entry.path)
             return None
         folder.names.add(entry.name)
         if isinstance(one, Directory):
@@ -346,5 +346,9 @@ class _TooMany(Exception):
     """Ends a look at more entries than a manifest can hold."""
 
 
-def _identity(status: os.stat_result) -> tuple[int, int]:
+def _identity(place: str) -> tuple[int, int] | None:
+    try:
+        status = os.stat(place)
+    except OSError:
+        return None
     return status.st_dev, status.st_ino
