@@ -32,6 +32,7 @@ from tracker_raft.protocol.commands import PeerRecord
 from tracker_raft.protocol.fields import LABEL_BYTES_MAX
 from tracker_raft.settings import Settings
 from tracker_raft.support.structs import dataclass
+from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 if TYPE_CHECKING:
     from peer.fetching.interfaces import HostRecords, HostSource, Origins, Transfer
@@ -91,8 +92,11 @@ class Sources:
     def must_unlink(self, request: ResolvedRequest) -> bool:
         """Return whether an update must copy a version that its destination has, because the files
         are hard links to a store. An earlier fetch with ``link`` has made those."""
-        inventory = request.options.inventory
-        if inventory is None or not request.options.update or not inventory.has_second_names():
+        if request.options.inventory is None or not request.options.update:
+            return False
+        with LATE_IMPORT:
+            from peer.files.survey import has_second_names
+        if not has_second_names(request.destination):
             return False
         can_fetch = not request.offline or self.host.has(request.content)
         return can_fetch and self.local.looks_linked(request.destination)

@@ -118,10 +118,6 @@ class Inventory:
         same = self.equal(files, found, version.piece_bytes, on_piece, surely=True, by_mode=False)
         return len(same) == len(files)
 
-    def has_second_names(self) -> bool:
-        """Return whether a file at the destination is a hard link."""
-        return bool(Survey(self._top, os.geteuid(), lambda _: True).shared)
-
     def not_synced(self, paths: set[str]) -> set[str]:
         """Return those of the known files ``paths`` that may not be on the disk yet."""
         return paths & self._read if self._is_synced else paths

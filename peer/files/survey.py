@@ -77,3 +77,8 @@ class Survey:
     def apart_from(self, paths: set[str]) -> set[str]:
         """Return the entries that are not among ``paths``."""
         return (self.files.keys() - paths) | (self.others.keys() - paths)
+
+
+def has_second_names(top: Path) -> bool:
+    """Return whether a file at or below ``top`` is a hard link."""
+    return bool(Survey(top, os.geteuid(), lambda _: True).shared)

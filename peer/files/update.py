@@ -39,11 +39,7 @@ from peer.files.partial import Partial, PartialChanged
 from peer.files.resume import Found, PossiblePiece
 from peer.files.steps import Comparison, Planner
 from peer.files.survey import Survey
-from peer.files.volume import (
-    NO_ROOM,
-    shows_executables,
-    takes_links,
-)
+from peer.files.volume import NO_ROOM, shows_executables, takes_links
 
 if TYPE_CHECKING:
     from peer.files.written import WrittenVersions

@@ -27,6 +27,7 @@ class ReplacedInPlace:
         self._held, self._claimed, self._noted = ExitStack(), set[Path](), set[Path]()
         self._place = place_for(options.dest, options.name, None, update=True)
         self._mount = KnownMount(self._place)
+        self._last: Fetched | None = None
         directory = record_directory(self._place)
         file = directory and directory / f"kept-{key_of(options.name)}"
         self.kept = KeptFile(file, options.name, fetcher.sources.host.cluster())
@@ -35,11 +36,14 @@ class ReplacedInPlace:
         def confirm() -> None:
             request.options.confirm()
             self._mount.check()
+            if self._last is not None:  # its seed would hash each file that the update links
+                self._last.close()
 
         # A fetch may wait long for a peer, both before it makes its partial and afterwards.
         checking = replace(request.options, on_manifest=lambda _: self._mount.check())
         with self._mount.needed():
             fetched = self._fetch(replace(request, options=replace(checking, confirm=confirm)))
+        self._last = fetched
         self.kept.write(fetched)
         for place in {self._place, fetched.path} - self._noted:
             self._noted.add(place)

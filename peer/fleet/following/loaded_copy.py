@@ -20,6 +20,7 @@ from peer.fetching.followed import intact
 from peer.files.leftovers import remove_leftovers
 from peer.files.mounts import KnownMount
 from peer.files.scan import Scanned, scan
+from peer.files.survey import has_second_names
 from peer.files.written import WrittenVersions
 from peer.fleet.store.copying import copy_out
 from peer.following.options import LOG
@@ -112,7 +113,8 @@ class LoadedCopy:
             dest /= self._to.leaf
         (written := WrittenVersions(dest)).load()
         is_known = [*written.manifests.values()] == [files.manifest]
-        if not (is_known and intact(files.manifest, dest, self._is_unwanted)):
+        must_unlink = not link and has_second_names(dest)  # an earlier run may have linked them
+        if must_unlink or not (is_known and intact(files.manifest, dest, self._is_unwanted)):
             check()
             copy_out(files, dest, update=True, link=link, written=written, progress=check)
             remove_leftovers(dest)
