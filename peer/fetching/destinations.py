@@ -115,7 +115,8 @@ class Destinations:
             with LATE_IMPORT:
                 from peer.files.inventory import Inventory
             manifests = None if options.written is None else options.written.manifests
-            inventory = Inventory(place, verify=request.verify, manifests=manifests)
+            name = "" if record is None else record.name
+            inventory = Inventory(place, verify=request.verify, manifests=manifests, name=name)
             options = replace(options, inventory=inventory)
         return replace(request, options=options)
 

@@ -52,6 +52,9 @@ def _recognise_earlier(
     """Add to ``written`` the earlier versions of the name whose files may be at the destination.
     This is needed only if the destination has no such record yet."""
     place = request.destination
+    inventory = request.options.inventory or Inventory(place)
+    if not written.manifests and inventory.version is not None and inventory.is_of_this_name:
+        written.add(inventory.version)  # a fetch has made this copy
     if written.manifests or request.record is None or request.offline:
         return
     earlier: list[FileRecord] = []
@@ -59,7 +62,6 @@ def _recognise_earlier(
         if exists(place) and not is_vacant(place):
             found = sources.trackers.versions(request.record.name, deadline_s=ASK_S)
             earlier = [one for one in reversed(found) if one.content != request.content]
-    inventory = request.options.inventory or Inventory(place)
     contents = {bytes(one.content) for one in earlier}
     for piece_bytes in {one.piece_bytes for one in earlier}:
         with suppress(P2PError, OSError):
@@ -108,7 +110,7 @@ def among_others(
             return None
     except LocalError:
         return None
-    inventory.save(manifest)
+    inventory.save_unchanged(manifest)
     return files_at(manifest, top), unmoved(top, request.content, manifest.size)
 
 

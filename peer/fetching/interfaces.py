@@ -106,8 +106,8 @@ class HostSource(Protocol):
     ) -> tuple[Scanned, Fetched] | None:
         """Do what ``copy.find`` does, but hash no hard links to the store."""
 
-    def looks_linked(self, destination: Path) -> bool:
-        """Return whether the files at ``destination`` have the times that a store gives its own."""
+    def is_stored_time(self, mtime_ns: int) -> bool:
+        """Return whether a modification time has the mark that a store gives its files."""
 
     def path(self, request: ResolvedRequest, timeout_s: float) -> Path:
         """Return the path of a version in the store, as :meth:`peer.node.Peer.path` does."""

@@ -32,7 +32,6 @@ from tracker_raft.protocol.commands import PeerRecord
 from tracker_raft.protocol.fields import LABEL_BYTES_MAX
 from tracker_raft.settings import Settings
 from tracker_raft.support.structs import dataclass
-from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 if TYPE_CHECKING:
     from peer.fetching.interfaces import HostRecords, HostSource, Origins, Transfer
@@ -92,14 +91,10 @@ class Sources:
     def must_unlink(self, request: ResolvedRequest) -> bool:
         """Return whether an update must copy a version that its destination has, because the files
         are hard links to a store. An earlier fetch with ``link`` has made those."""
-        if request.options.inventory is None or not request.options.update:
-            return False
-        with LATE_IMPORT:
-            from peer.files.survey import has_second_names
-        if not has_second_names(request.destination):
+        if (inventory := request.options.inventory) is None or not inventory.borrowed_times:
             return False
         can_fetch = not request.offline or self.host.has(request.content)
-        return can_fetch and self.local.looks_linked(request.destination)
+        return can_fetch and any(map(self.local.is_stored_time, inventory.borrowed_times))
 
     def list_files(self, request: ResolvedRequest) -> Manifest:
         """Return the manifest of the request's content, from the store or else from peers."""

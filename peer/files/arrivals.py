@@ -55,12 +55,13 @@ class Arrivals:
         """Save the inventory, once the files have their final names. It raises nothing."""
         inventory, stamps = self._inventory, self._stamps
         may_have_moved = is_update or len(stamps) <= FEW_FILES
-        for entry in version.files if inventory.is_reliable and stamps else ():
+        for entry in version.files if stamps else ():
             if entry.path in stamps:
-                inventory.note(entry, stamps[entry.path], self._private_until_ns)
+                since_ns = self._private_until_ns
+                inventory.note(entry, stamps[entry.path], since_ns, is_synced=is_synced)
                 if may_have_moved:
                     inventory.restamp(entry.path)
-        inventory.save(version, is_synced=is_synced)
+        inventory.save(version)
 
 
 def set_time(place: str, mtime_ns: int | None) -> None:

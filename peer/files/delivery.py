@@ -161,7 +161,7 @@ class Delivery:
         arrivals.keep_only(changes.arriving)
         for path in changes.arriving:
             arrivals.set_time(path, self._partial.path_of(path), changes.old_time(path))
-        self._sync(chain(directories, changes.not_synced()), may_be_gone=True)
+        self._sync(directories)
 
     def sync_ahead(self) -> None:
         """Do the long part of the sync now, so that the caller's last check of the files can come
@@ -173,6 +173,8 @@ class Delivery:
     def _sync_once(self) -> None:
         if not self._is_synced and self.syncs():
             self._sync(self._entries())
+            if self.changes is not None and self.inventory is not None:
+                self.inventory.sync(self.changes.staying, is_plain=self._volume.is_plain)
             self._is_synced = True
 
     def _entries(self) -> Iterator[str]:
@@ -180,15 +182,8 @@ class Delivery:
         files = (one.path for one in files_below(top) if one.is_file(follow_symlinks=False))
         return chain(files, directories_below(top))
 
-    def _sync(self, places: Iterable[str], *, may_be_gone: bool = False) -> None:
-        first = [*islice(places := iter(places), SYNCED_ENTRIES_MAX + 1)]
-        is_many = len(first) > SYNCED_ENTRIES_MAX
-        if is_many and self._volume.is_plain and syncs_as_a_whole(str(self._source)):
-            syscalls.sync_file_system(self._source)
-        else:
-            for place in chain(first, places):
-                with suppress(*[FileNotFoundError, PermissionError] * may_be_gone):
-                    sync_path(place)
+    def _sync(self, places: Iterable[str]) -> None:
+        sync_all(places, self._source, is_plain=self._volume.is_plain)
 
     def _give_rights(self) -> None:
         old = rights_at(self._destination, has_acls=self._volume.has_acls)
@@ -260,6 +255,23 @@ class Delivery:
         with self._held:
             if self.changes is not None and not self._has_moved:
                 self.changes.unlink()
+
+
+def sync_all(
+    places: Iterable[str], near: Path, *, is_plain: bool, may_be_gone: bool = False
+) -> None:
+    """Sync files and directories on the volume of ``near``. ``may_be_gone`` passes over those that
+    cannot be opened. Raises :class:`OSError`."""
+    first = [*islice(places := iter(places), SYNCED_ENTRIES_MAX + 1)]
+    if len(first) > SYNCED_ENTRIES_MAX and is_plain and syncs_as_a_whole(str(near)):
+        syscalls.sync_file_system(near)
+        return
+    for place in chain(first, places):
+        try:
+            sync_path(place)
+        except (FileNotFoundError, NotADirectoryError, PermissionError):
+            if not may_be_gone:
+                raise
 
 
 @contextmanager

@@ -9,29 +9,40 @@ Rules
 * Whoever destroys a file asks :meth:`Inventory.hashed`, which knows only what this fetch has read.
 * The record is in the user's hash cache. Without it, the files are hashed.
 
-The record is a map: ``content``, the id of the version that was delivered last; its ``manifest``,
-unless a follower's record has that; the joined ``stamps`` of its files, with zeros for an unknown
-one; and whether those files were ``synced``.
+The record is a map:
+
+* ``content`` is the id of the version that was delivered last, and ``name`` its name.
+* ``manifest`` is its manifest, unless a follower's record has that.
+* ``stamps`` joins those of its files, with zeros for an unknown or a borrowed one. ``reliable``
+  says whether they prove the bytes. Otherwise they only say which files are the destination's own.
+* ``mount`` is None if those files were synced. Otherwise they count only in that mount.
 """
 
 from __future__ import annotations
 
 import os
 import stat
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping
 from contextlib import suppress
-from itertools import starmap
+from itertools import chain, starmap
 from pathlib import Path
 from typing import Any, Final
 
-from peer.content.manifest import FileEntry, Manifest, decode
+from peer.content.manifest import FileEntry, Manifest, decode, parents_of
 from peer.content.pieces import HASH_BYTES
 from peer.files import hash_cache
-from peer.files.hash_cache import STAMPS_BYTES, same_but_change_time, size_in, stamps_of
+from peer.files.delivery import sync_all
+from peer.files.hash_cache import (
+    STAMPS_BYTES,
+    modification_time_in,
+    same_but_change_time,
+    size_in,
+    stamps_of,
+)
 from peer.files.holes import next_data, zero_hash
 from peer.files.resume import Found, PossiblePiece, hash_candidates
 from peer.files.scan import HashProgress, Scanned, scan
-from peer.files.stamps import are_reliable, file_clock_ns, show_writes
+from peer.files.stamps import are_reliable, file_clock_ns, mount_of, show_writes
 from peer.files.survey import Survey
 from tracker_raft.errors import P2PError
 
@@ -45,13 +56,18 @@ class Inventory:
     """What one fetch knows about the files at ``top``, by their paths in the tree.
 
     With ``verify``, it takes no stamps from the record. ``manifests`` are the versions in a
-    follower's record, by their ids.
+    follower's record, by their ids. ``name`` is the one that is fetched.
     """
 
     def __init__(
-        self, top: Path, *, verify: bool = False, manifests: Mapping[bytes, Manifest] | None = None
+        self,
+        top: Path,
+        *,
+        verify: bool = False,
+        manifests: Mapping[bytes, Manifest] | None = None,
+        name: str = "",
     ) -> None:
-        self._top, self._manifests = top, manifests
+        self._top, self._manifests, self._name = top, manifests, name
         self._key = f"fetched to {top.parent.resolve() / top.name}"
         self.is_reliable = are_reliable(top)
         self.version: Manifest | None = None
@@ -63,7 +79,10 @@ class Inventory:
         self._known: dict[str, tuple[bytes, FileEntry]] = {}
         self._read: set[str] = set()
         self._guessed: set[str] = set()
-        self._is_synced = False
+        self._unsynced: set[str] = set()
+        self._recorded: dict[str, tuple[bytes, FileEntry]] = {}
+        self.borrowed_times: list[int] = []
+        """The modification times of the borrowed files that :meth:`save_unchanged` has found."""
         self._record: dict[str, Any] = {}
         with suppress(P2PError):
             self._load(takes_stamps=self.is_reliable and not verify)
@@ -118,9 +137,20 @@ class Inventory:
         same = self.equal(files, found, version.piece_bytes, on_piece, surely=True, by_mode=False)
         return len(same) == len(files)
 
-    def not_synced(self, paths: set[str]) -> set[str]:
-        """Return those of the known files ``paths`` that may not be on the disk yet."""
-        return paths & self._read if self._is_synced else paths
+    def borrowed(self, found: Survey) -> set[str]:
+        """Return the files that may be hard links to a store or to a loaded version. A file whose
+        inode the record has is none, because its second name came later, as that of a backup."""
+        recorded = self._recorded
+        return {
+            path
+            for path in found.shared
+            if not (path in recorded and same_but_change_time(recorded[path][0], found.files[path]))
+        }
+
+    @property
+    def is_of_this_name(self) -> bool:
+        """Whether :attr:`version` was fetched under the same name."""
+        return bool(self._name) and self._record.get("name") == self._name
 
     def equal(
         self,
@@ -222,15 +252,23 @@ class Inventory:
 
     def _learn(self, entry: FileEntry, stamps: bytes, from_ns: int) -> None:
         self._read.add(entry.path)
-        self.note(entry, stamps, from_ns)
+        self.note(entry, stamps, from_ns, is_synced=False)
 
-    def note(self, entry: FileEntry, stamps: bytes, from_ns: int) -> None:
+    def note(self, entry: FileEntry, stamps: bytes, from_ns: int, *, is_synced: bool) -> None:
         """Record that the file with these stamps held ``entry`` at the time ``from_ns``."""
         self._known[entry.path] = stamps, entry
+        (self._unsynced.discard if is_synced else self._unsynced.add)(entry.path)
         if self.is_reliable and show_writes(stamps, from_ns):
             self._guessed.discard(entry.path)
         else:
             self._guessed.add(entry.path)
+
+    def sync(self, paths: set[str], *, is_plain: bool) -> None:
+        """Make sure that the known files ``paths`` are on the disk. Raises :class:`OSError`."""
+        if files := paths & self._unsynced:
+            places = map(self.place_of, chain(files, parents_of(files), [""]))
+            sync_all(places, self._top, is_plain=is_plain, may_be_gone=True)
+            self._unsynced -= files
 
     def restamp(self, path: str, place: str | Path | None = None) -> None:
         """Take the new stamps of a file that this fetch has just linked, unlinked or moved, and
@@ -254,27 +292,52 @@ class Inventory:
         if version is None and isinstance(encoded, bytes):
             version = decode(encoded)
         self.version = version
-        if version is not None and takes_stamps:
-            places = range(0, len(joined), STAMPS_BYTES)
-            self._known = {
-                entry.path: (joined[at : at + STAMPS_BYTES], entry)
-                for entry, at in zip(version.files, places, strict=False)
-            }
-            self._is_synced = record.get("synced") is True
+        if version is None:
+            return
+        self._recorded = {
+            entry.path: (joined[at : at + STAMPS_BYTES], entry)
+            for entry, at in zip(version.files, range(0, len(joined), STAMPS_BYTES), strict=False)
+        }
+        mount = record.get("mount", b"")
+        is_kept = mount is None or mount == mount_of(self._top)
+        if takes_stamps and is_kept and record.get("reliable") is True:
+            self._known = {**self._recorded}
+            self._unsynced = set() if mount is None else {*self._known}
 
-    def save(self, version: Manifest, *, is_synced: bool | None = None) -> None:
-        """Record that the destination holds ``version``, or a part of it. ``is_synced`` says
-        whether its files are on the disk, and None that nothing was written. It raises nothing."""
+    def save_unchanged(self, version: Manifest) -> None:
+        """Record that the destination has held ``version`` without a delivery. It raises
+        nothing."""
+        paths = {entry.path for entry in version.files}
+        found = Survey(self._top, os.geteuid(), parents_of(paths).__contains__)
+        borrowed = self.borrowed(found) & paths
+        self.borrowed_times = [modification_time_in(found.files[path]) for path in borrowed]
+        if self.is_reliable:  # then the stamps outlast a restart
+            with suppress(OSError):
+                self.sync(paths, is_plain=True)
+        self.save(version, without=borrowed)
+
+    def save(self, version: Manifest, *, without: Container[str] = ()) -> None:
+        """Record that the destination holds ``version``, or a part of it, but not the stamps of
+        the files ``without``. It raises nothing."""
         if (cache := hash_cache.from_environment()) is None:
             return
-        known, guessed, stamps = self._known, self._guessed, list[bytes]()
-        for entry in version.files if self.is_reliable else ():
-            one = known.get(entry.path)
+        stamps, is_synced = list[bytes](), True
+        known, unsure = self._known, self._guessed if self.is_reliable else ()
+        for entry in version.files:
+            one = known.get(path := entry.path)
             is_same = one is not None and (one[1] is entry or one[1] == entry)
-            stamps.append(one[0] if one and is_same and entry.path not in guessed else _UNKNOWN)
-        if is_synced is None:
-            is_synced = self._is_synced and not self._read
-        record = {"content": version.id, "stamps": b"".join(stamps), "synced": is_synced}
+            if one is not None and is_same and path not in unsure and path not in without:
+                stamps.append(one[0])
+                is_synced = is_synced and path not in self._unsynced
+            else:
+                stamps.append(_UNKNOWN)
+        record = {
+            "content": version.id,
+            "name": self._name,
+            "stamps": b"".join(stamps),
+            "reliable": self.is_reliable,
+            "mount": None if is_synced else mount_of(self._top) or b"",
+        }
         if version.id not in (self._manifests or ()):
             record["manifest"] = version.encode()
         if record != self._record:

@@ -59,7 +59,7 @@ class LocalCopy:
         if (part := existing_partial(part_path(self.path, self.content))) is not None:
             remove_left(part)
         if self.inventory is not None:
-            self.inventory.save(there.manifest)
+            self.inventory.save_unchanged(there.manifest)
         size, seconds = there.manifest.size, time.monotonic() - started_s
         return there, Fetched(
             self.path,

@@ -4,6 +4,9 @@ The *stamps* are its size, modification time, change time, inode and device
 (:func:`peer.files.hash_cache.stamps_of`). Each write sets both times, and no program can set the
 change time back. But the kernel's clock moves in ticks, so a second write within one tick may
 leave the same times. Stamps therefore count only once that clock has passed their change time.
+
+A power cut or an unplugged disk may keep a file's stamps and lose its bytes. So the stamps of a
+file that was not synced count only while its volume stays mounted.
 """
 
 from __future__ import annotations
@@ -16,6 +19,8 @@ from typing import Final
 from peer.files.hash_cache import COARSE_NS, change_time_in
 from peer.files.mounts import kind_at, mount_below
 from tracker_raft.support.system import real_time as time
+from tracker_raft.support.system import syscalls
+from tracker_raft.support.system.this_machine import boot_id
 
 RELIABLE: Final = (b"ext4", b"xfs", b"btrfs", b"zfs", b"f2fs", b"bcachefs", b"overlay")
 """The file systems whose change times show every write. Those of a network volume come from a cache
@@ -28,6 +33,12 @@ _WAIT_S: Final = 0.001
 def are_reliable(top: Path) -> bool:
     """Return whether all files at and below ``top`` have reliable change times."""
     return kind_at(f"{top}/-") in RELIABLE and mount_below(top) is None
+
+
+def mount_of(top: Path) -> bytes | None:
+    """Return what tells the present mount of ``top`` from all earlier ones, if the system knows."""
+    boot, mount = boot_id(), syscalls.unique_mount_id(top)
+    return None if boot is None or mount is None else b"%s %d" % (boot, mount)
 
 
 def file_clock_ns() -> int:

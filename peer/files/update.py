@@ -3,7 +3,8 @@
 Rules
 -----
 * A file *stays* if the destination holds its bytes and its mode. It is neither fetched nor copied.
-* A file that has a second name never stays, since that name may be in a store. It is copied.
+* A file with a second name is copied, since that name may be in a store. It stays only if it was
+  this destination's own before it got that name (:meth:`Inventory.borrowed`).
 * The destination is compared twice. The first time decides what goes into the partial. Only the
   second one, just before the move, decides what stays. If more differs by then, the fetch repeats.
 * What changes at one moment without this module still does, in the smallest step that can do it
@@ -26,7 +27,7 @@ from itertools import chain
 from typing import TYPE_CHECKING, Final
 
 from peer.content.file_filter import FileSelection
-from peer.content.manifest import Kind, Manifest, Symlink, parents_of
+from peer.content.manifest import Kind, Manifest, Symlink
 from peer.content.pieces import HASH_BYTES
 from peer.content.ranges import Ranges
 from peer.files.arrivals import set_time
@@ -102,12 +103,12 @@ class Update:
         self._first = first = self._compare(self._manifest, found, on_piece, surely=False)
         if not self._is_tree or self._inventory.upsets >= UPSETS_MAX:
             return self._selected
-        self.staying = first.equal - found.shared
+        self.staying = first.equal - first.differences.paths
         replaced = at_or_below(self._planner.plan(first, is_complete=False)[0], self._directories)
         if moved := self._files_in(replaced, self.staying):
             if not takes_links(self._partial.path.parent):
                 self.staying -= moved
-            elif os.geteuid() != 0:  # the kernel may refuse a link to another user's file
+            elif self._partial.volume.owner != 0:  # only root may link any user's file
                 self.staying -= moved & found.of_others
         return self._selection_of(first.differences.paths | (self._files - self.staying))
 
@@ -182,7 +183,8 @@ class Update:
             by_mode=self._by_mode,
         )
         extra = found.apart_from(self._wanted)
-        paths = (self._files - equal) | (found.shared & equal) | (self._directories - found.entered)
+        paths = (self._files - equal) | (self._directories - found.entered)
+        paths |= equal & self._inventory.borrowed(found)
         paths.update(extra, (one.path for one in self._selected.links if not self._has(one, found)))
         if not self._is_tree:
             paths.add("")
@@ -267,12 +269,6 @@ class Update:
         """Return the modification time that an arriving file must keep, if it is unchanged."""
         found = self._last.found
         return modification_time_in(found.files[path]) if path in self._last.equal else None
-
-    def not_synced(self) -> list[str]:
-        """Return the places of the entries that stay, and may not be on the disk yet."""
-        files = self._inventory.not_synced(self.staying)
-        directories = {"", *parents_of(files)} if files else ()
-        return [self._inventory.place_of(path) for path in chain(files, directories)]
 
     def unlink(self) -> None:
         """Take the hard links back after a failure, so that a kept partial holds no old file."""

@@ -112,10 +112,10 @@ class AgentAndStore:
             return None  # linking again is cheaper than comparing
         return copy.find()
 
-    def looks_linked(self, destination: Path) -> bool:
+    def is_stored_time(self, mtime_ns: int) -> bool:
         with LATE_IMPORT:
-            from peer.fleet.store.local.linked import looks_linked
-        return looks_linked(destination)
+            from peer.fleet.store.file_times import is_marked
+        return is_marked(mtime_ns)
 
     def path(self, request: ResolvedRequest, timeout_s: float) -> Path:
         with LATE_IMPORT:

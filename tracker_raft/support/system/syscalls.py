@@ -34,6 +34,10 @@ _CREDENTIALS = struct.Struct("3i")
 _LINUX_TCP_OPTIONS = {"TCP_CONGESTION": 13, "TCP_RTO_MIN_US": 45}
 """Options that the kernel may have although Python has no constant for them."""
 _AT_FDCWD = -100
+_UNIQUE_MOUNT_ID = 0x4000
+_STATX_BYTES = 256
+_STATX = struct.Struct("=I140xQ")
+"""The fields ``stx_mask`` and ``stx_mnt_id`` of the result of ``statx``."""
 _PUNCH_HOLE_KEEP_SIZE = 3
 _START_WRITING = 2
 
@@ -148,6 +152,16 @@ def rename_with_flags(one: Path, other: Path, flags: int) -> None:
         if error.errno == errno.EPERM and _is_missing(renameat2, -1, None, -1, None, flags):
             raise OSError(errno.ENOSYS, "a filter refuses renameat2")
         raise error
+
+
+def unique_mount_id(place: str | Path) -> int | None:
+    """Return a number that no other mount than that of ``place`` has had since the system started.
+    It is None before Linux 6.8."""
+    statx, found = _c_function("statx"), ctypes.create_string_buffer(_STATX_BYTES)
+    if statx is None or statx(_AT_FDCWD, os.fsencode(place), 0, _UNIQUE_MOUNT_ID, found) != 0:
+        return None
+    known, mount = _STATX.unpack_from(found)
+    return int(mount) if known & _UNIQUE_MOUNT_ID else None
 
 
 def read_into(fd: int, view: memoryview, offset: int) -> int:

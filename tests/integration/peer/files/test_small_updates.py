@@ -23,7 +23,7 @@ from edited_trees import (
 from fake_client import FakeClient
 
 from peer import Peer
-from peer.files import resume, scan, stamps
+from peer.files import inventory, resume, scan, stamps
 
 UPDATE = """
 import sys
@@ -67,7 +67,8 @@ def lab(tmp_path, monkeypatch):
 
 @pytest.fixture
 def reads(lab, monkeypatch):
-    """The files of the copy that are hashed."""
+    """The files of the copy that are hashed, once an update has synced them."""
+    lab.update()
     if not stamps.are_reliable(lab.copy):
         pytest.skip("the change times of this file system do not show every write")
     paths, plain_open, plain_read = set(), resume._open, scan.read_exactly
@@ -99,7 +100,8 @@ def test_a_copy_that_is_there_is_read_only_on_request(lab, reads):
     assert "large" in reads
 
 
-def test_a_large_first_copy_spares_the_first_update_its_reading(lab, reads):
+def test_a_large_first_copy_spares_the_first_update_its_reading(lab, reads, monkeypatch):
+    monkeypatch.setattr(inventory, "mount_of", lambda _: b"as from Linux 6.8 on")
     lab.publish(entries := {"weights": "w" * 17 * 2**20, "notes": "old"})
     lab.copy.rename(lab.copy.with_name("aside"))
     lab.bob.fetch("docs", lab.copy)

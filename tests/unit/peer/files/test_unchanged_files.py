@@ -29,7 +29,7 @@ from edited_trees import (
 from waiting import LIMIT_S
 
 from peer.content.file_filter import patterns_of
-from peer.files import failpoints, resume, stamps, written
+from peer.files import failpoints, inventory, resume, stamps, written
 from peer.files.destination import NoSpace
 from peer.files.partial import PartialChanged
 from peer.files.written import WrittenVersions
@@ -145,12 +145,28 @@ def test_a_volume_that_cannot_exchange_names_never_lacks_a_directory(tmp_path, m
     assert [one for one in seen if one not in (OLD, new, {})] == []
 
 
-def test_a_file_with_a_second_name_is_copied_and_keeps_its_date(dest, tmp_path):
+def test_a_hard_link_to_a_store_is_copied_and_keeps_its_date(dest, tmp_path):
+    (stored := tmp_path / "in a store").write_text(OLD["b/four"])
+    (dest.place / "b/four").unlink()
+    (dest.place / "b/four").hardlink_to(stored)
     age(dest.place)
-    os.link(dest.place / "b/four", tmp_path / "in a store")
     dest.get(edited(OLD, edit := EDITS["one file"]))
-    assert (tmp_path / "in a store").stat().st_nlink == 1
+    assert stored.stat().st_nlink == 1
     assert with_new_date(dest.place) == changed_by(edit)
+
+
+@pytest.mark.parametrize("reliable", [stamps.RELIABLE, ()])
+def test_a_backup_of_hard_links_makes_no_update_copy(dest, tmp_path, monkeypatch, reliable):
+    monkeypatch.setattr(stamps, "RELIABLE", reliable)
+    entries = OLD
+    dest.get(entries)
+    for number, edit in enumerate(["two far apart", "a new file", "two in a directory"]):
+        before, backup = inodes(dest.place)["large"], tmp_path / f"backup{number}"
+        shutil.copytree(dest.place, backup, symlinks=True, copy_function=os.link)
+        dest.get(new := edited(entries, EDITS[edit]))
+        assert (described(backup), described(dest.place)) == (entries, new)
+        assert inodes(dest.place)["large"] == before
+        entries = new
 
 
 def test_a_reader_of_a_replaced_file_keeps_the_old_bytes(dest):
@@ -169,7 +185,7 @@ def test_an_update_needs_room_only_for_the_changed_files(tmp_path, follows, monk
 
 
 def test_no_file_that_stays_is_read_also_after_it_was_linked(dest, reads):
-    dest.get(OLD)  # a first copy need not wait until the stamps of small files count
+    dest.get(OLD)  # on older kernels, stamps count only once the files are synced
     entries = OLD
     for edit in ("two far apart", "one file", "two in a directory", "a new file"):
         reads.clear()
@@ -179,9 +195,33 @@ def test_no_file_that_stays_is_read_also_after_it_was_linked(dest, reads):
 
 def test_a_follower_reads_a_replaced_file_once(tmp_path, reads):
     (dest := Copy(tmp_path, download, follows=True)).get(OLD)
+    dest.get(OLD)
     reads.clear()
     dest.get(edited(OLD, {"large": LARGE[:-4] + "new\n"}))
     assert reads.count("large") == 1
+
+
+@pytest.mark.parametrize("mount", [b"a later mount", None])
+def test_the_stamps_of_unsynced_files_end_with_their_mount(dest, reads, monkeypatch, mount):
+    """A power cut may keep the stamps of a file, and lose its bytes."""
+    monkeypatch.setattr(inventory, "mount_of", lambda _: mount)
+    dest.get(edited(OLD, EDITS["one file"]), **({} if dest.follows else {"include": ["a"]}))
+    assert "two" in reads
+    reads.clear()
+    monkeypatch.setattr(inventory, "mount_of", lambda _: b"after the next restart")
+    dest.get(edited(OLD, EDITS["a new file"]))
+    assert "two" not in reads
+    assert ("four" in reads) is not dest.follows  # it was not selected, and so not synced
+
+
+def test_a_selected_part_vouches_for_no_other_files(tmp_path, reads, monkeypatch):
+    monkeypatch.setattr(inventory, "mount_of", lambda _: b"this mount")
+    (dest := Copy(tmp_path, download, follows=False)).get(OLD)
+    dest.get(edited(OLD, EDITS["one file"]), include=["a"])
+    monkeypatch.setattr(inventory, "mount_of", lambda _: b"after a power cut")
+    reads.clear()
+    dest.get(edited(OLD, EDITS["a new file"]))
+    assert "four" in reads
 
 
 def test_verify_reads_every_file(dest, reads):

@@ -286,6 +286,8 @@ def test_an_update_without_link_shares_no_file_with_the_store(world: World, is_n
 
     bring(link=True)
     before = (weights := world.directory / "job" / "weights").stat()
+    (edited := weights.with_name("version")).unlink()
+    edited.write_text("one")  # one file of its own does not hide the links
     if is_new:
         shutil.copytree(world.directory / "source-one", two := world.directory / "two", True)
         (two / "version").write_text("two")
