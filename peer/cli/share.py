@@ -28,7 +28,7 @@ from peer.files.selection import Selection
 from peer.files.shareable import check_each
 from peer.node import Peer
 from peer.transfer.announce.publishing import Shared
-from peer.transfer.watching.own_name import NotWatchable
+from peer.transfer.watching.own_name import NotWatchable, WouldReveal
 from tracker_raft.cli.common import (
     emit_json,
     given_path,
@@ -190,7 +190,7 @@ def share(
                     shared = [peer.share(path, name, tag=tag, **options)]
             except Conflict as error:
                 if (name is not None and "@" in name) or isinstance(
-                    error, NotWatchable | Contended
+                    error, NotWatchable | WouldReveal | Contended
                 ):
                     raise
                 # The message of the tracker is for every client; this command can name its option.

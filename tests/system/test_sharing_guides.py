@@ -7,7 +7,7 @@ import pytest
 from ports import free_pair
 from processes import python
 
-from peer.transfer.watching.settling import EDITORS_FILES
+from peer.transfer.watching.left_out import EDITORS_FILES
 
 DOCS = Path(__file__).parents[2] / "docs"
 

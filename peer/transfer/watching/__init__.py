@@ -4,6 +4,7 @@
 * :mod:`.succession` decides whether a share may go on where an earlier one has ended. It is pure.
 * :mod:`.records` records in the user's state what each share has published.
 * :mod:`.own_name` publishes the next version, unless the name has become somebody else's.
+* :mod:`.left_out` leaves out what editors and the share itself write.
 * :mod:`.tree` keeps the listing, and reads again what the system reports as changed.
 * :mod:`.hashes` makes the next manifest from the last one and the changed files.
 * :mod:`.versions` serves what is left of each version.

@@ -31,6 +31,10 @@ class NotWatchable(Conflict):
     """The name cannot be watched, and ``replace`` would not help."""
 
 
+class WouldReveal(Conflict):
+    """The name's last watched share left out files, and ``replace`` would publish them."""
+
+
 class NameLost(Conflict):
     """Somebody else has changed the name, so the share must end."""
 
@@ -126,8 +130,13 @@ class OwnName:
         except Conflict as error:
             if not isinstance(error, Unavailable):
                 recorder.refused()
-                if recorder.obstacle and not replace:
-                    error.message = f"{recorder.obstacle}. {error.message}"
+                if (why := recorder.obstacle) and not replace:
+                    if why.reveals:
+                        raise WouldReveal(
+                            f"{why.text}. Nothing was shared. With --replace, this share would "
+                            f"also publish the files that were left out"
+                        ) from error
+                    error.message = f"{why.text}. {error.message}"
                     error.args = (error.message,)
             raise
         recorder.published(record)

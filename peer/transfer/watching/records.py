@@ -13,14 +13,17 @@ import os
 import shutil
 import threading
 import time
+from collections.abc import Container, Iterable
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
 from peer.content.manifest import Kind
 from peer.files.listing import Listing
+from peer.files.mounts import is_mount_point, mount_points
 from peer.files.selection import Selection
-from peer.transfer.watching.succession import ShareRecord, Terms, decode, obstacle
+from peer.transfer.watching.left_out import WatchedSelection
+from peer.transfer.watching.succession import Obstacle, ShareRecord, Terms, decode, obstacle
 from tracker_raft.errors import LocalError
 from tracker_raft.protocol.commands import FileRecord
 from tracker_raft.support.system import forks, locks
@@ -36,13 +39,17 @@ OF_A_NAME_MAX: Final = 32
 _log = logging.getLogger(__name__)
 
 
+def records_directory() -> Path | None:
+    """Return the directory of this user's records. It may not exist."""
+    return None if (state := user_state()) is None else state.absolute() / "watched"
+
+
 class Recorder:
     """Keeps the record of the share of ``listing`` under ``name``. No method raises because of the
     disk: without a record, the share still works."""
 
     def __init__(self, name: str, listing: Listing) -> None:
-        state, selection = user_state(), listing.selection or Selection()
-        self._all = None if state is None else state.absolute() / "watched"
+        self._all, selection = records_directory(), listing.selection or Selection()
         self._prefix = f"{hashlib.sha256(name.encode()).hexdigest()[:32]}-"
         self._top = listing.top
         terms = Terms(
@@ -53,21 +60,27 @@ class Recorder:
             exclude=tuple(sorted(set(selection.exclude))),
             follow_links=listing.follow_links,
         )
-        self._record = self._located(ShareRecord(terms, ""))
+        outputs = selection.outputs if isinstance(selection, WatchedSelection) else ()
+        self._record = self._located(ShareRecord(terms, outputs=outputs), listing.entered)
+        self._files: Container[str] = listing.files
+        """The files of the first version, until the share has begun."""
         self._held: tuple[Path, int] | None = None
         """The directory of the record, and its locked file."""
         self._writing = threading.Lock()
-        self.obstacle = ""
-        """Why this share does not go on from a recorded one, as a sentence, or ""."""
+        self.obstacle: Obstacle | None = None
 
     def begin(self, newest: FileRecord | None) -> bool:
         """Take over the record of an ended share that is the same as this one and has published
         ``newest``, and return True. Otherwise begin a new record."""
+        files, self._files = self._files, ()
         if self._all is None:
             return False
         is_taken_over = False
         try:
-            is_taken_over = newest is not None and self._take_over(newest)
+            found = {one: record for one in self._of_the_name() if (record := _read(one))}
+            last = max((one.start for one in found.values()), default=0)
+            self._record = self._record._replace(start=last + 1)
+            is_taken_over = newest is not None and self._take_over(newest, found, files)
             if not is_taken_over:
                 self._record = self._record._replace(version=newest.version if newest else 0)
                 self._make(self._all / f"{self._prefix}{os.urandom(4).hex()}")
@@ -76,9 +89,14 @@ class Recorder:
             _log.info("cannot record the share of %s: %s", self._top, error)
         return is_taken_over
 
+    def locate(self, directories: Iterable[str]) -> None:
+        """Record where the path and its listed ``directories`` lie now."""
+        if (record := self._located(self._record, directories)) != self._record:
+            self._write(record)
+
     def sending(self, content: bytes) -> None:
         """Record that a write of ``content`` is about to leave."""
-        self._write(self._located(self._record).sending(content))
+        self._write(self._record.sending(content))
 
     def published(self, own: FileRecord) -> None:
         """Record that ``own`` is this share's version, and that no earlier write can follow it."""
@@ -98,29 +116,33 @@ class Recorder:
                     os.utime(held[0])
                 forks.close(held[1])
 
-    def _take_over(self, newest: FileRecord) -> bool:
-        own, same = self._record.terms, None
-        for directory in self._of_the_name():
-            if (earlier := _read(directory)) is None:
-                continue
-            if not earlier.covers(newest):
-                if earlier.terms == own and earlier.content and not self.obstacle:
-                    self.obstacle = (
-                        f"{newest.versioned} is not the version that the last watched share of "
-                        f"{own.path} has published, so look at it first"
-                    )
-                continue
-            start = f"{newest.versioned} comes from a watched share that"
-            if not _has_ended(directory):
-                self.obstacle = f"{start} still runs, for {earlier.terms.path}. Stop it first"
-                return False
-            if why := obstacle(earlier, own, is_mounted=os.path.ismount(earlier.mount)):
-                self.obstacle = f"{start} {why}"
-            else:
-                same = directory, earlier
-        if same is None or (handle := _locked(same[0])) is None:
+    def _take_over(
+        self, newest: FileRecord, found: dict[Path, ShareRecord], files: Container[str]
+    ) -> bool:
+        own, source = self._record, f"{newest.versioned} comes from a watched share that"
+        covering = [one for one, record in found.items() if record.covers(newest)]
+        if not covering:
+            if any(one.terms == own.terms and one.content for one in found.values()):
+                self.obstacle = Obstacle(
+                    f"{newest.versioned} is not the version that the last watched share of "
+                    f"{own.terms.path} has published, so look at it first"
+                )
             return False
-        self._held, self._record, self.obstacle = (same[0], handle), same[1], ""
+        for directory in covering:
+            if not _has_ended(directory):
+                path = found[directory].terms.path
+                self.obstacle = Obstacle(f"{source} still runs, for {path}. Stop it first")
+                return False
+        last = max(covering, key=lambda d: (found[d].terms.path == own.terms.path, found[d].start))
+        earlier = found[last]
+        unmounted = [one for one in earlier.mounts if not is_mount_point(Path(one))]
+        if why := obstacle(earlier, own.terms, files, unmounted):
+            self.obstacle = why._replace(text=f"{source} {why.text}")
+            return False
+        if (handle := _locked(last)) is None:
+            return False
+        self._held = last, handle
+        self._record = earlier._replace(mounts=own.mounts, outputs=own.outputs, start=own.start)
         if self._record.version != newest.version:  # it ended before it saw the reply
             self.published(newest)
         return True
@@ -144,11 +166,10 @@ class Recorder:
                 except (OSError, LocalError) as error:
                     _log.info("cannot record the share of %s: %s", self._top, error)
 
-    def _located(self, record: ShareRecord) -> ShareRecord:
+    def _located(self, record: ShareRecord, directories: Iterable[str]) -> ShareRecord:
         """Return ``record`` with what the path leads to now. A symlink may have changed."""
-        path = Path(os.path.realpath(self._top))
-        mount = next((one for one in (path, *path.parents) if os.path.ismount(one)), path.anchor)
-        return record._replace(terms=record.terms._replace(path=str(path)), mount=str(mount))
+        terms = record.terms._replace(path=os.path.realpath(self._top))
+        return record._replace(terms=terms, mounts=_mounts(self._top, directories, terms))
 
     def _of_the_name(self) -> list[Path]:
         """The directories of the name's records, the oldest first."""
@@ -162,6 +183,27 @@ class Recorder:
                 if (handle := _locked(directory)) is not None:
                     shutil.rmtree(directory, ignore_errors=True)
                     forks.close(handle)
+
+
+def _mounts(top: str, directories: Iterable[str], terms: Terms) -> tuple[str, ...]:
+    """Return the mount points of the disks that hold ``top`` and its ``directories``."""
+    points = {os.fsdecode(one) for one in mount_points()}
+    real, found = {top: terms.path}, {_mount_of(terms.path)}
+    for place in sorted({*directories} - {top}):  # a directory comes before its entries
+        above, _, name = place.rpartition("/")
+        if above in real and not (terms.follow_links and os.path.islink(place)):  # noqa: PTH114 a Path costs more
+            real[place] = f"{real[above]}/{name}"
+        else:
+            real[place] = os.path.realpath(place)
+            found.add(_mount_of(real[place]))
+    found.update(filter(points.__contains__ if points else os.path.ismount, real.values()))
+    return tuple(sorted(found - {"/"}))
+
+
+def _mount_of(real: str) -> str:
+    return str(
+        next((one for one in (Path(real), *Path(real).parents) if os.path.ismount(one)), "/")
+    )
 
 
 def _read(directory: Path) -> ShareRecord | None:

@@ -16,11 +16,9 @@ import math
 from collections.abc import Collection, Mapping
 from typing import Final, NamedTuple
 
-from peer.content.file_filter import compile_patterns
 from peer.content.manifest import Kind, Symlink
 from peer.files.listing import ListedFile, Listing
 from peer.files.mistakes import IGNORE_FILE
-from peer.files.selection import Selection
 
 QUIET_S: Final = 2.0
 AFTER_DELETION_S: Final = 10.0
@@ -29,31 +27,6 @@ WHILE_OPEN_S: Final = 20.0
 30 s for the next one."""
 WARN_S: Final = 60.0
 """The time after which a path that never settles gets a warning."""
-
-EDITORS_FILES: Final = (
-    *(".*.sw[a-p]", ".*.kate-swp", ".#*", "#*#"),  # Vim, Kate and Emacs
-    *(".~lock.*#", "~$*", ".goutputstream-*"),  # LibreOffice, Microsoft Office and GNOME
-)
-"""The swap and lock files that editors keep beside a document. They hold unsaved text, and change
-without a save."""
-_OF_EDITORS: Final = compile_patterns(EDITORS_FILES)
-
-
-class WatchedSelection(Selection):
-    """The selection ``given`` without :data:`EDITORS_FILES`, and without the paths ``own``."""
-
-    def __init__(self, given: Selection, own: Collection[str] = ()) -> None:
-        super().__init__(given.include, given.exclude)
-        self._own = own
-
-    @property
-    def has_patterns(self) -> bool:
-        return True
-
-    def takes(self, path: str) -> bool:
-        is_left_out = path in self._own or _OF_EDITORS.fullmatch(path.rpartition("/")[2])
-        return not is_left_out and super().takes(path)
-
 
 EMPTY: Final = "empty directory"
 Entry = ListedFile | Symlink | str
@@ -70,6 +43,11 @@ def entries_of(listing: Listing) -> dict[str, Entry]:
 def is_file(path: str, entry: Entry | None) -> bool:
     """Return whether this is a file or a link, other than one that only says what to leave out."""
     return entry is not None and entry is not EMPTY and path.rpartition("/")[2] != IGNORE_FILE
+
+
+def if_restless(top: str) -> str:
+    """Return the remedy for a file that never rests. Another pattern would make another share."""
+    return f"If that file always changes, name it in {top}/{IGNORE_FILE}"
 
 
 def _is_filled(entry: Entry | None) -> bool:
@@ -173,6 +151,6 @@ class Settling:
         return "has lost all its files" if self._had_files and not has_files else ""
 
     def _never_settles(self, path: str) -> str:
-        cure = ". If that file always changes, exclude it" if path else ""
+        cure = f". {if_restless(self._top)}" if path else ""
         place = f"{self._top}/{path}" if path else self._top
         return f"{place} keeps changing, so no new version appears until it rests{cure}"

@@ -3,15 +3,18 @@
 It may if the recorded share has published the name's newest version, on the same host, from the
 same path and with the same choice of files. The tag and the metadata choose no files, so they may
 differ. An edit of ``.p2pignore`` is an edit like any other, as it is while a share runs.
+
+Shares with other patterns can have the same version. Of those of one path, the last one decides.
 """
 
 from __future__ import annotations
 
 import json
 import shlex
-from collections.abc import Iterator
+from collections.abc import Container, Iterator, Sequence
 from typing import Final, NamedTuple
 
+from peer.files.mistakes import IGNORE_FILE
 from tracker_raft.protocol.commands import FileRecord
 
 SENT_MAX: Final = 32
@@ -42,6 +45,15 @@ class Terms(NamedTuple):
         if added := [one for one in now if one not in before]:
             yield f"did not have {' '.join(added)}"
 
+    def hides_from(self, later: Terms) -> bool:
+        """Return whether ``later`` may choose files that these terms leave out."""
+        includes_more = not later.include or not {*later.include} <= {*self.include}
+        return (
+            not {*self.exclude} <= {*later.exclude}
+            or (bool(self.include) and includes_more)
+            or (later.follow_links and not self.follow_links)
+        )
+
     def _options(self) -> list[str]:
         return [
             *(f"--include {shlex.quote(one)}" for one in self.include),
@@ -54,8 +66,12 @@ class ShareRecord(NamedTuple):
     """What a watched share has published last, and what it may have published since."""
 
     terms: Terms
-    mount: str
-    """The mount point of the disk that held the path."""
+    mounts: tuple[str, ...] = ()
+    """The mount points of the disks that held the path and its listed directories."""
+    outputs: tuple[str, ...] = ()
+    """The files that the share left out because it printed to them."""
+    start: int = 0
+    """It is higher than that of each earlier share of the name, whatever the clock says."""
     version: int = 0
     content: str = ""
     published_ms: int = 0
@@ -77,7 +93,9 @@ class ShareRecord(NamedTuple):
         return self._replace(sent=tuple(sent)[-SENT_MAX:])
 
     def having(self, own: FileRecord) -> ShareRecord:
-        return ShareRecord(self.terms, self.mount, own.version, own.content.hex(), own.published_ms)
+        return self._replace(
+            version=own.version, content=own.content.hex(), published_ms=own.published_ms, sent=()
+        )
 
     def encode(self) -> bytes:
         return json.dumps({**self._asdict(), "terms": self.terms._asdict()}).encode()
@@ -91,22 +109,40 @@ def decode(text: str) -> ShareRecord | None:
     except (ValueError, TypeError, KeyError, RecursionError):
         return None
     terms = found.terms
-    lists = terms.include, terms.exclude, found.sent
-    if not all(isinstance(one, tuple) for one in lists) or not isinstance(found.version, int):
+    lists = terms.include, terms.exclude, found.mounts, found.outputs, found.sent
+    if not all(isinstance(one, tuple) for one in lists):
         return None
-    texts = found.mount, *terms.include, *terms.exclude
-    return found if all(isinstance(one, str) for one in texts) else None
+    has_numbers = isinstance(found.version, int) and isinstance(found.start, int)
+    has_texts = all(isinstance(text, str) for one in lists for text in one)
+    return found if has_numbers and has_texts else None
 
 
 def _with_tuples(fields: dict[str, object]) -> dict[str, object]:
     return {key: tuple(one) if isinstance(one, list) else one for key, one in fields.items()}
 
 
-def obstacle(earlier: ShareRecord, terms: Terms, *, is_mounted: bool) -> str:
-    """Return why a share with ``terms`` is not the one that has ended, and the remedy, or "".
-    ``is_mounted`` says whether the recorded mount point still is one."""
+class Obstacle(NamedTuple):
+    """Why a share does not go on from a recorded one."""
+
+    text: str
+    reveals: bool = False
+    """Whether replacing the version may publish files that the recorded share left out."""
+
+
+def obstacle(
+    earlier: ShareRecord, terms: Terms, files: Container[str], unmounted: Sequence[str]
+) -> Obstacle | None:
+    """Return why a share with ``terms`` and ``files`` is not the one that has ended, and the
+    remedy. ``unmounted`` are the recorded mount points that are none now."""
+    outputs = " and ".join(one for one in earlier.outputs if one in files)
     if differences := [*earlier.terms.differences(terms)]:
-        return f"{', and '.join(differences)}. To go on with it, start it as before"
-    if not is_mounted:
-        return f"had its files on a disk at {earlier.mount}. To go on with it, mount that disk"
-    return ""
+        why, remedy = ", and ".join(differences), "start it as before"
+    elif unmounted:
+        why, remedy = f"had files on a disk at {unmounted[0]}", "mount that disk"
+    elif outputs:
+        why = f"left out its own output, {outputs}"
+        remedy = f"remove that, or name it in {terms.path}/{IGNORE_FILE}"
+    else:
+        return None
+    reveals = bool(outputs) or earlier.terms.hides_from(terms)
+    return Obstacle(f"{why}. To go on with it, {remedy}", reveals)

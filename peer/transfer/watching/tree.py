@@ -97,6 +97,10 @@ class Tree:
         """Whether the next look reads everything."""
         return not (self._is_known and self._watch.sees_all) or self._watch.has_missed
 
+    def directories(self) -> Iterator[str]:
+        """Yield the listed directories, by their paths on this machine."""
+        return (folder.directory.place for folder in self._folders.values())
+
     def file(self, path: str) -> SourceFile | None:
         entry = self.entries.get(path)
         return entry.source if isinstance(entry, ListedFile) else None

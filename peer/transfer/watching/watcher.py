@@ -26,9 +26,10 @@ from peer.transfer.announce.file_monitor import FILES_MAX, IDLE_FILES_PER_S
 from peer.transfer.announce.publishing import Shared
 from peer.transfer.announce.service import SharingService, Withdrawn
 from peer.transfer.watching.hashes import Hashes
+from peer.transfer.watching.left_out import WatchedSelection
 from peer.transfer.watching.own_name import NameLost, NotWatchable, OwnName, require_free
-from peer.transfer.watching.records import Recorder
-from peer.transfer.watching.settling import Settling, WatchedSelection, entries_of, is_file
+from peer.transfer.watching.records import Recorder, records_directory
+from peer.transfer.watching.settling import Settling, entries_of, if_restless, is_file
 from peer.transfer.watching.tree import Tree
 from peer.transfer.watching.versions import Versions
 from tracker_raft.errors import BadRequest, Forbidden, LocalError, NotFound, P2PError
@@ -96,6 +97,8 @@ class Watcher:
         self._on_withdrawn, self._on_published = on_withdrawn, on_published
         self._listing_s = self._listed_s = 0.0
         """How long a listing of everything takes, and when the last one has ended."""
+        self._failed_look_s = 0.0
+        """How long the last look took that ended with an error of the path."""
         self._failures = 0
         self._warning = ""
         self._has_told_of_watches = False
@@ -129,9 +132,9 @@ class Watcher:
         except LocalError as error:
             if not was_written_to(listing):
                 raise
+            remedy = "" if "" in listing.files else f". {if_restless(listing.top)}"
             raise LocalError(
-                f"{error}; nothing was shared. Try again when the edit is over. If that file "
-                f"always changes, exclude it"
+                f"{error}; nothing was shared. Try again when the edit is over{remedy}"
             ) from error
         self._recorder = Recorder(self._name, listing)
         self._hashes = Hashes(listing.top, scanned, began_ns)
@@ -246,10 +249,10 @@ class Watcher:
         """Find the changes of the path, and publish it if it has settled."""
         tree, stopped = self._tree, self._scope.cancel.is_set
         written, (sampled, self._sampled) = tree.being_written(), (self._sampled, [])
-        self._follow(sampled, at_all=time.monotonic() >= self._listed_s + self._pause_s(NOTIFIED))
+        began_s = time.monotonic()
+        self._follow(sampled, at_all=began_s >= self._listed_s + self._pause_s(NOTIFIED))
         if (error := tree.error) is not None:
-            self._warn(self._settling.unreadable(str(error), time.monotonic()))
-            wait_s = self._pause_s(UNNOTIFIED)
+            wait_s = self._retry_s(error, time.monotonic() - began_s)
         else:
             wait_s = self._wait_s(written)
         try:
@@ -262,6 +265,17 @@ class Watcher:
         if tree.must_list_all:  # a listing may cost far more than the comparison
             compare_s = max(compare_s, self._pause_s(AFTER_EVENT))
         return min(wait_s, compare_s, self._listed_s + idle_s - time.monotonic())
+
+    def _retry_s(self, error: P2PError, look_s: float) -> float:
+        """Return the time until the next try, after a look of ``look_s`` has met ``error``.
+
+        A try mostly reads only what has failed. The cheaper of two looks tells its cost, because
+        one of them may have dropped or listed a whole tree.
+        """
+        try_s, self._failed_look_s = min(look_s, self._failed_look_s), look_s
+        warning = self._settling.unreadable(str(error), time.monotonic())
+        self._warn(warning)
+        return max(UNNOTIFIED[0], UNNOTIFIED[1] * try_s if warning else 0.0)
 
     def _wait_s(self, written: set[str]) -> float:
         """Return the time until the path may be published."""
@@ -323,6 +337,7 @@ class Watcher:
             if self._follow():
                 return 0.0
         content = self._serve(self._own.record.content)
+        self._recorder.locate(tree.directories())
         self._own.publish(content)
         self._settling.done(has_files=tree.has_files)
         self._settled = content.id
@@ -372,8 +387,4 @@ def watched_selection(path: str | os.PathLike[str], selection: Selection) -> Sel
     """Return what a watched share takes of ``path``."""
     if not Path(path).is_dir():
         return selection
-    top, own = Path(os.path.realpath(path)), set[str]()
-    for stream in (1, 2):  # each line about a version would end that version
-        with suppress(OSError, ValueError):
-            own.add(str(Path(f"/proc/self/fd/{stream}").readlink().relative_to(top)))
-    return WatchedSelection(selection, own)
+    return WatchedSelection(selection, Path(path), records_directory())

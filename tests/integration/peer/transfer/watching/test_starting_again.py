@@ -1,12 +1,16 @@
 """A watched share that starts where an earlier one has ended, with a real tracker."""
 
 import os
+import shutil
 
 import pytest
+from click.testing import CliRunner
 from waiting import wait_until
 
 import peer
+from peer.cli.share import share
 from peer.cli.uninstalling import layouts
+from peer.files import hash_cache, mounts
 from peer.transfer.watching import own_name, records, settling
 from tracker_raft import Conflict, OutcomeUnknown
 from tracker_raft.testing import placeholder
@@ -92,6 +96,94 @@ def test_each_difference_stops_it_and_is_named(ann, docs, state, monkeypatch):
         ann.share(docs, exclude="*.key")
     assert len([*state.glob("watched/*")]) == 1
     assert run(docs, exclude="*.key") == 2
+
+
+@pytest.mark.parametrize("hiding", [{"exclude": "*.key"}, {"include": "report"}])
+def test_the_last_share_of_the_path_decides(ann, docs, state, hiding):
+    run(docs)
+    (older,) = state.glob("watched/*")
+    copy = shutil.copytree(docs, docs.with_name("copy"))
+    (docs / "id.key").write_text("secret")
+    assert run(docs, **hiding) == run(copy) == 1
+    os.utime(older, (2**32, 2**32))  # the clock was set back since
+    with pytest.raises(Conflict, match=r"also publish the files that were left out$"):
+        run(docs)
+    edit(docs)
+    assert run(docs, **hiding) == 2
+
+
+def test_the_command_warns_of_replace_only_if_that_publishes_more(ann, docs):
+    def refusal(*options):
+        return str(CliRunner().invoke(share, [str(docs), "--watch", *options]).exception)
+
+    run(docs, exclude="*.key")
+    edit(docs)
+    assert refusal().endswith("would also publish the files that were left out")
+    assert refusal("--exclude", "*.key", "--exclude", "*.log").endswith("(share --replace)")
+
+
+@pytest.mark.parametrize("how", ["at the start", "later", "behind a symlink"])
+def test_a_missing_disk_below_the_folder_stops_it(ann, docs, tmp_path, monkeypatch, how):
+    def mount(*points):
+        monkeypatch.setattr(mounts, "_mounts", lambda: dict.fromkeys(map(bytes, points), b"ext4"))
+
+    is_linked, skipped = how == "behind a symlink", docs / "skipped"
+    options = {"exclude": "skipped", "follow_links": is_linked}
+    (disk := (tmp_path if is_linked else docs) / "photos/disk").mkdir(parents=True)
+    skipped.mkdir()
+    if is_linked:
+        (docs / "photos").symlink_to(disk.parent)
+    monkeypatch.setattr(settling, "QUIET_S", 0.05)
+    mount(skipped, *([] if how == "later" else [disk]))
+    with ann.share(docs, watch=True, **options) as shared:
+        if how == "later":
+            mount(skipped, disk)
+            (disk / "photo").touch()
+            wait_until(lambda: shared.version == 2, "the new version")
+    edit(docs)
+    mount(skipped)
+    with pytest.raises(Conflict, match=f"on a disk at {disk}. To go on with it, mount"):
+        run(docs, **options)
+    mount(disk)
+    assert run(docs, **options) == shared.version + 1
+
+
+def test_the_output_of_the_last_share_stops_it_until_that_is_left_out(ann, docs):
+    kept = os.dup(1)
+    try:
+        with (docs / "nohup.out").open("w") as output:
+            os.dup2(output.fileno(), 1)
+        assert run(docs) == 1
+        edit(docs)
+        assert run(docs) == 2
+    finally:
+        os.dup2(kept, 1)
+        os.close(kept)
+    with pytest.raises(Conflict, match=r"own output, nohup\.out.*\.p2pignore.*were left out"):
+        run(docs)
+    (docs / ".p2pignore").write_text("nohup.out")
+    assert run(docs) == 3
+
+
+@pytest.mark.parametrize("where", ["below", "at the top", "behind a symlink"])
+def test_its_records_and_hashes_are_no_part_of_a_version(ann, docs, tmp_path, monkeypatch, where):
+    home = {"below": docs / ".local/own", "at the top": docs}.get(where, tmp_path / "home")
+    if is_linked := where == "behind a symlink":
+        home.mkdir()
+        (docs / "home").symlink_to(home)
+    monkeypatch.setattr(records, "user_state", lambda: home)
+    monkeypatch.setenv(hash_cache.ENVIRONMENT, str(home))
+    (docs / "my/watched").mkdir(parents=True)
+    (docs / "my/watched/own.hashes").write_text("the user's")
+    assert run(docs, follow_links=is_linked) == 1
+    hash_cache.from_environment().write(str(docs), {})
+    assert [*home.glob("*.hashes")] and [*home.glob("watched/*/share.json")]
+    with ann.share(docs, watch=True, follow_links=is_linked) as shared:
+        assert shared.version == 1
+        assert [one.path for one in ann.list_files("docs").files] == [
+            "my/watched/own.hashes",
+            "report",
+        ]
 
 
 def test_a_share_that_still_runs_stops_it(ann, docs):

@@ -104,6 +104,23 @@ def test_a_vanished_folder_is_not_published_and_is_served_again(ann, docs, caplo
         ann.share(docs, watch=True, replace=True)
 
 
+@pytest.mark.parametrize("gone", ["docs", "target"])
+def test_an_error_is_tried_again_soon_however_long_a_listing_takes(
+    ann, docs, tmp_path, monkeypatch, caplog, gone
+):
+    slow = property(lambda _: NEVER, lambda *_: None)
+    monkeypatch.setattr(watcher.Watcher, "_listing_s", slow, raising=False)
+    monkeypatch.setattr(watcher, "UNNOTIFIED", (0.05, 1))
+    (tmp_path / "target").mkdir()
+    (docs / "link").symlink_to(tmp_path / "target")
+    shared = ann.share(docs, watch=True, follow_links=True)
+    away = (tmp_path / gone).rename(tmp_path / "away")
+    wait_until(lambda: "waits until" in caplog.text, "the warning")
+    (away / "new").touch()
+    away.rename(tmp_path / gone)
+    wait_until(lambda: shared.version == 2, "the new version")
+
+
 def test_an_edit_during_an_outage_is_published_afterwards(tracker_cluster, docs, caplog):
     with TrackerClient(deadline_s=LIMIT_S) as client, peer.Peer(client=client) as ann:
         shared = ann.share(docs, watch=True)

@@ -7,6 +7,7 @@ import pytest
 from peer.content.manifest import Kind
 from peer.files.listing import ListedFile, SourceFile
 from peer.files.selection import Selection
+from peer.transfer.watching.left_out import WatchedSelection
 from peer.transfer.watching.settling import (
     AFTER_DELETION_S,
     EMPTY,
@@ -15,7 +16,6 @@ from peer.transfer.watching.settling import (
     WHILE_OPEN_S,
     Settling,
     Step,
-    WatchedSelection,
     is_file,
 )
 
@@ -127,6 +127,7 @@ def test_a_file_that_never_rests_is_named():
     steps = [seen(settling, state(a="1", b=f"line {n}"), n) for n in range(int(WARN_S) + 2)]
     assert all(step.wait_s for step in steps) and not steps[int(WARN_S) - 1].warning
     assert "/top/b keeps changing" in steps[-1].warning
+    assert steps[-1].warning.endswith("name it in /top/.p2pignore")
 
 
 def test_a_file_that_changes_with_each_version_causes_no_warning():
@@ -138,8 +139,8 @@ def test_a_file_that_changes_with_each_version_causes_no_warning():
         settling.done(has_files=True)
 
 
-def test_the_files_of_editors_are_left_out_beside_the_users_patterns():
-    selection = WatchedSelection(Selection((), "*.tmp"))
+def test_the_files_of_editors_are_left_out_beside_the_users_patterns(tmp_path):
+    selection = WatchedSelection(Selection((), "*.tmp"), tmp_path, None)
     left = ["a.tmp", ".a.txt.swp", "d/.a.swo", "#a#", "d/.#a", ".~lock.a.odt#", "~$a.docx"]
     taken = ["a.txt", "movie.swf", "a.swp", "#1 hits.txt", "#drafts#/a", "a~"]
     assert [*filter(selection.takes, left + taken)] == taken
