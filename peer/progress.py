@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Callable, Mapping
+from dataclasses import field, fields, replace
 from pathlib import Path
 from typing import NamedTuple, Self
 
@@ -42,7 +43,7 @@ class Progress:
     yet, or that the time is unknown."""
     reads_origin: bool = False
     """Whether this machine is reading from the name's origin URL."""
-    lacking: str = ""
+    lacking: str = field(default="", kw_only=True)
     """What the fetch waits for because none of its peers has it, in words, such as the paths of
     files that their sharer has edited. It is empty while a peer may send something."""
 
@@ -56,6 +57,16 @@ class AgentProgress(Progress):
     """The rate for the programs that wait for the agent, as :class:`Progress` defines it."""
     trouble: str = ""
     """The reason why no peer is connected, if a connection has failed."""
+    bytes_by_peer: tuple[tuple[str, int], ...] = field(default=(), kw_only=True)
+    """What each peer has sent so far, for a program that does not wait for the result."""
+
+    def __setstate__(self, state: list[object]) -> None:
+        """The state of release 0.9.0 has only the positional fields."""
+        names = [one.name for one in fields(self)]
+        given = zip(names if len(state) == len(names) else self.__match_args__, state, strict=False)
+        values = {one.name: one.default for one in fields(self)} | dict(given)
+        for name, value in values.items():
+            object.__setattr__(self, name, value)
 
 
 class Seeding(NamedTuple):
@@ -83,7 +94,7 @@ class Fetched(AsJson, _MaySeed):
     bytes: int
     seconds: float
     """How long the fetch took, from the first request to the trackers until the files had their
-    final name."""
+    final name. Like the counts of bytes and peers, it includes versions that were given up."""
     peers: int
     """The number of peers that sent at least one piece."""
     banned: tuple[str, ...] = ()
@@ -160,6 +171,32 @@ def with_seeding(fetched: Fetched, seeding: Seeding | None) -> Fetched:
     """Return ``fetched``, which from now on reports and ends ``seeding``."""
     object.__setattr__(fetched, "_seeding", seeding)
     return fetched
+
+
+class Spent:
+    """The time and the bytes of those transfers of a fetch that did not finish."""
+
+    def __init__(self) -> None:
+        self._seconds, self._by_peer = 0.0, Counter[str]()
+
+    def add(self, seconds: float, bytes_by_peer: Mapping[str, int]) -> None:
+        self._seconds += seconds
+        self._by_peer.update(bytes_by_peer)
+
+    def added_to(self, last: Fetched) -> Fetched:
+        """Return the result of the whole fetch. What the last transfer has resumed from the others
+        was not here before."""
+        if last.already_there or not self._seconds:
+            return last
+        by_peer = self._by_peer + Counter(dict(last.bytes_by_peer))
+        resumed = max(last.bytes_resumed - self._by_peer.total(), last.bytes_saved)
+        return replace(
+            last,
+            seconds=last.seconds + self._seconds,
+            peers=len(by_peer),
+            bytes_by_peer=tuple(by_peer.items()),
+            bytes_resumed=resumed,
+        )
 
 
 class RateMeter:

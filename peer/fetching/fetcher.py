@@ -152,8 +152,9 @@ class Fetcher:
             if (explained := with_remedy(error, wanted)) is error:
                 raise
             raise explained from None
-        if wanted.options.relay is not None:
-            wanted.options.relay.end()
+        if (relay := wanted.options.relay) is not None:
+            fetched = relay.spent.added_to(fetched)
+            relay.end()
         seeding = self.seeds.serve(files, wanted) if wanted.seed and files is not None else None
         self.sources.counters.found(already_there=fetched.already_there)
         fetched = replace(

@@ -251,10 +251,10 @@ class _Succession:
 
     def _restless(self, lacking: str) -> NoSource:
         error = NoSource(
-            f"{self._request.name} changes faster than it arrives: {self._before.attempts + 1} "
-            f"versions were tried, and no peer has {lacking or 'the rest'} of "
-            f"v{self._record.version}; the fetch has not finished. Repeat it when the edits are "
-            f"over, or leave files that always change out with --exclude"
+            f"no peer has {lacking or 'the rest'} of {self._record.versioned}, and "
+            f"{self._before.attempts + 1} versions were tried; the fetch has not finished. The "
+            f"sharer keeps editing, or has left. Fetch again once all files are shared, or leave "
+            f"files that always change out with --exclude"
         )
         error.timed_out = True
         return error

@@ -102,6 +102,11 @@ def exists(path: Path) -> bool:
     return False
 
 
+def without_delivery(destination: Path) -> str:
+    """Say what has become of ``destination`` if its fetch ends early."""
+    return f"{destination} {'is unchanged' if os.path.lexists(destination) else 'was not created'}"
+
+
 def place_in(dest: str | os.PathLike[str], name: str) -> Path:
     """Return the destination of a content called ``name``: ``dest``, or a place in it if it ends
     with a slash."""

@@ -31,6 +31,7 @@ from peer.files.partial import Partial, allocated_bytes, if_abandoned, is_held, 
 from peer.files.removal import files_below, make_writable, remove
 from peer.files.touches import Touches
 from peer.files.volume import Volume, lacks_inodes, volume_at
+from peer.progress import Spent
 from tracker_raft.errors import LocalError
 from tracker_raft.support.output.units import first_few
 from tracker_raft.support.system import syscalls
@@ -46,6 +47,9 @@ KEY_FILE: Final = "partials.key"
 _KEY_BYTES: Final = 16
 REPLACED_MAX: Final = 32
 """The most replaced versions of one destination that a later fetch recognises."""
+READ_FACTOR: Final = 16
+"""Another partial is searched for equal pieces only if it is at most this many times as large as
+what is missing."""
 
 
 def for_this_user(usual: Path, volume: Volume | None = None) -> Path:
@@ -177,10 +181,19 @@ class Relay:
     def __init__(self) -> None:
         self.part: Path | None = None
         self.unknown: Path | None = None
-        """A partial that must stay as it is, but may have pieces for the first download."""
+        """A partial that must stay as it is, but may have pieces for the next download."""
         self.manifest: Manifest | None = None
         """The manifest of the last download that did not finish."""
+        self.spent = Spent()
         self._left: Left | None = None
+
+    def worth_reading(self, lacking_bytes: int) -> Path | None:
+        """Return :attr:`unknown` if that may pay for a download which lacks so many bytes."""
+        if self.unknown is not None and self.unknown != self.part and lacking_bytes:
+            with suppress(OSError):  # it may be another user's
+                if allocated_bytes(self.unknown) <= READ_FACTOR * lacking_bytes:
+                    return self.unknown
+        return None
 
     def keep(self, part: Path, manifest: Manifest, have: Ranges, touches: Touches | None) -> None:
         """Take over from a download that has ended. Without ``touches``, its pieces are hashed."""
@@ -223,6 +236,7 @@ class Relay:
         if self.part is not None:
             remove_left(self.part)
         self.part = self.manifest = self.unknown = self._left = None
+        self.spent = Spent()
 
 
 def make_room(destination: Path, part: Path, size: int, entries: int, free: FreeBytes) -> int:

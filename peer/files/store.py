@@ -26,7 +26,7 @@ import threading
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, nullcontext, suppress
 from functools import partial
-from itertools import chain
+from itertools import chain, takewhile
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -46,6 +46,7 @@ from peer.files.destination import (
     explained,
     free_bytes,
     part_path,
+    without_delivery,
 )
 from peer.files.holes import ZeroPieces, write_sparse
 from peer.files.leftovers import (
@@ -228,7 +229,7 @@ class PieceFiles(Movable):
 
     def _raise_if(self, stopped: Callable[[], bool]) -> None:
         if stopped():
-            raise LocalError(f"cancelled; {self.destination} was not created") from None
+            raise LocalError(f"cancelled; {without_delivery(self.destination)}") from None
 
     # -- pieces -----------------------------------------------------------------------------------
 
@@ -635,9 +636,11 @@ class PieceFiles(Movable):
             changes.read_replaced(size, copy, partial(self._raise_if, stopped))
         old = () if changes is None else changes.staying_pieces([*lacking])
         others = () if local is None else local.places(lacking)
-        if self._relay.unknown is not None:
-            others = chain(others, pieces_below(self._relay.unknown, manifest.piece_bytes))
         hash_candidates(chain(old, others), manifest.piece_bytes, copy, stopped)
+        size = sum(spans[0].length for spans in lacking.values())
+        if (other := self._relay.worth_reading(size)) is not None:
+            pieces = takewhile(lambda _: lacking, pieces_below(other, manifest.piece_bytes))
+            hash_candidates(pieces, manifest.piece_bytes, copy, stopped)
 
     def _make_holes(self) -> None:
         """Create the pieces that are all zeros."""

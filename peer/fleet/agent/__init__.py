@@ -34,7 +34,7 @@ The loop:
 A host fetches:
 
 * :mod:`fetches` runs one fetch for each content, and :mod:`transfers` moves its pieces.
-  :mod:`starved` passes a partial on to the version that follows an edit.
+  :mod:`starved` passes a partial, or its equal pieces, on to the name's next version.
 * :mod:`previous` chooses the stored version from which a fetch takes deltas.
 * :mod:`bound` reads bound names, :mod:`placed_jobs` retries such reads, and :mod:`drafts` takes
   their results into the store.

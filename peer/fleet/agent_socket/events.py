@@ -31,6 +31,8 @@ def of_progress(moment: Progress, silent_s: float = math.inf) -> dict[str, Any]:
     told = asdict(moment)
     told["rate_bytes_s"] = told.pop("travel_bytes_s", moment.rate_bytes_s)
     told.pop("trouble", None)  # it is for the trackers
+    if taken := told.pop("bytes_by_peer", ()):
+        told["taken"] = dict(taken)
     del told["silent_s"]  # that of the moment is older
     if not moment.reads_origin:  # a missing key means False
         del told["reads_origin"]

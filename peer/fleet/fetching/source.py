@@ -85,13 +85,7 @@ class AgentAndStore:
         if agent is None and store is None:
             return None
         return AgentFetch(
-            agent,
-            request,
-            patience_s,
-            store,
-            direct=direct,
-            records_use=not sickness,
-            timeout_s=timeout_s,
+            agent, request, patience_s, store, direct=direct, records_use=not sickness
         )
 
     def manifest(self, content: bytes) -> Manifest | None:

@@ -2,12 +2,14 @@
 
 Many programs of a host want the same content, and it should cross the network once. So a fetch asks
 the agent to bring the content into its store, and then copies or links it from there. If the agent
-fails or stays silent, the fetch downloads by itself, so no program depends on the agent.
+fails or stays silent, the fetch downloads by itself, so no program depends on the agent. That
+download may have sources that the agent lacks: an origin, the destination, or other peers.
 """
 
 from __future__ import annotations
 
 import logging
+from collections import Counter
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
@@ -16,7 +18,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from peer.content.file_filter import select_files
-from peer.files.destination import check_destination
+from peer.files.destination import check_destination, without_delivery
 from peer.files.scan import Scanned
 from peer.fleet.agent_socket import events
 from peer.fleet.agent_socket.connection import ENDED, AgentFailed, AgentGaveUp, LocalAgent
@@ -29,7 +31,7 @@ from peer.reading.checked_file import HEALS_MAX, DamagedFile, repair, with_repai
 from peer.tasks import Scope
 from peer.tasks.foreign import cancelled_after
 from peer.transfer.download import time_limits
-from peer.transfer.download.downloader import Cancelled, Download, NoSource
+from peer.transfer.download.downloader import Cancelled, Download
 from peer.transfer.download.request import ResolvedRequest
 from tracker_raft.errors import (
     BadRequest,
@@ -61,8 +63,7 @@ class AgentFetch:
     ``direct`` builds the download that takes over if the agent cannot help, given the time without
     progress so far. Only :meth:`run` needs it. ``patience_s`` is the longest such time. ``here`` is
     a store that already has the content. ``agent`` is None if only that store can deliver it.
-    Without ``records_use``, a copy writes nothing to the store. ``timeout_s`` replaces the patience
-    while no peer has what the agent lacks, because a download could only repeat its work.
+    Without ``records_use``, a copy writes nothing to the store.
     """
 
     store = None
@@ -78,14 +79,18 @@ class AgentFetch:
         *,
         direct: Callable[[float], Download] | None = None,
         records_use: bool = True,
-        timeout_s: float = 0.0,
     ) -> None:
         self._agent = agent
         self._here, self._records_use = here, records_use
         self._wanted = wanted
         self._direct = direct
-        self._patience_s, self._timeout_s = patience_s, max(timeout_s, patience_s)
+        self._patience_s = patience_s
         self._lacking = ""
+        self._partial: Path | None = None
+        """The agent's partial, once it has a piece."""
+        self._taken_first: Counter[str] | None = None
+        self._taken = Counter[str]()
+        """What peers have sent the agent since its first report."""
         self._alive_at_s = time.monotonic()
         self._bytes_done = 0
         self._first_bytes: int | None = None
@@ -102,27 +107,28 @@ class AgentFetch:
         keeps = wanted.options.written is not None
         check_destination(wanted.destination, update=wanted.options.update, keeps=keeps)
         try:
-            return self._run(time.monotonic())
+            with self._handing_over():
+                return self._run(time.monotonic())
         except AgentFailed as error:
-            self._check_lacking(error)
             if wanted.link:
                 _log.warning("fetching a copy without the agent, nothing is hard-linked: %s", error)
             elif self._bytes_done or not error.quiet:
                 _log.warning("fetching without the agent: %s", error)
         return self._direct(time.monotonic() - self._alive_at_s).run()
 
-    def _check_lacking(self, error: AgentFailed) -> None:
-        """Raise :class:`NoSource` if the time-out has passed while no peer had the rest. That of
-        the agent may end a moment sooner."""
-        silent_s = time.monotonic() - self._alive_at_s
-        if self._lacking and silent_s >= self._timeout_s - time_limits.STEP_MIN_S:
-            failure = NoSource(
-                f"no peer sent the agent {self._lacking} for {silent_s:.1f} s; "
-                f"{self._wanted.destination} was not created. Their sharer has edited the files, "
-                f"or has left. Fetch again once they are shared"
-            )
-            failure.timed_out = True
-            raise failure from error
+    @contextmanager
+    def _handing_over(self) -> Iterator[None]:
+        """Leave what the block has achieved to the fetch's next transfer, if it fails."""
+        started_s, relay = time.monotonic(), self._wanted.options.relay
+        try:
+            yield
+        except BaseException as error:
+            if relay is not None:
+                relay.spent.add(time.monotonic() - started_s, self._taken)
+                # An agent that is silent for another reason may have a disk that hangs.
+                if self._lacking and isinstance(error, AgentFailed):
+                    relay.unknown = self._partial or relay.unknown
+            raise
 
     def _run(self, started_s: float) -> Fetched:
         wanted = self._wanted
@@ -235,6 +241,7 @@ class AgentFetch:
             store = tree = None
             with suppress(AgentFailed, LocalError):  # a lasting failure is raised below
                 store = _store_of(self._running().about())
+                self._partial = store.partial_of(self._wanted.content)
                 # This also speeds up --link: the store caches the slowly decoded manifest.
                 tree = held.enter_context(store.hold_arriving(self._wanted.content))
             if tree is None or not can_copy_early(self._wanted, tree.manifest):
@@ -317,9 +324,13 @@ class AgentFetch:
             self._bytes_done = moment.bytes_done
             if self._first_bytes is None:
                 self._first_bytes = moment.bytes_done if moment.phase == "fetching" else 0
+            taken = Counter(dict(_by_peer(event)))
+            if self._taken_first is None:
+                self._taken_first = taken
+            self._taken |= taken - self._taken_first
             if moment.bytes_total:
                 self._lacking = moment.lacking or self._lacking  # it outlasts another dial
-            if now_s - self._alive_at_s > (self._timeout_s if self._lacking else self._patience_s):
+            if now_s - self._alive_at_s > self._patience_s:
                 raise self._silence()
             report(moment)
             if until_begun and moment.phase == "fetching" and moment.bytes_done:
@@ -392,11 +403,11 @@ class AgentFetch:
 
     def _check_stop(self) -> None:
         cancel, until_s = self._wanted.cancel, self._wanted.options.until_s
-        nothing = f"{self._wanted.destination} was not created"
+        outcome = partial(without_delivery, self._wanted.destination)
         if cancel is not None and cancel.is_set():
-            raise Cancelled(f"cancelled; {nothing}")
+            raise Cancelled(f"cancelled; {outcome()}")
         if until_s is not None and time.monotonic() >= until_s:
-            raise Unavailable(f"deadline exceeded; {nothing}. {time_limits.MORE_TIME}")
+            raise Unavailable(f"deadline exceeded; {outcome()}. {time_limits.MORE_TIME}")
 
 
 @contextmanager
@@ -425,14 +436,17 @@ def _store_of(done: Mapping[str, Any]) -> ContentStore:
         return ContentStore(directory)
 
 
+def _by_peer(event: Mapping[str, Any]) -> tuple[tuple[str, int], ...]:
+    pairs = taken.items() if isinstance(taken := event.get("taken"), dict) else ()
+    return tuple((peer, count) for peer, count in pairs if isinstance(count, int))
+
+
 def _fetched(
     done: Mapping[str, Any], wanted: ResolvedRequest, size: int, seconds: float
 ) -> Fetched:
     """Build the result of a fetch from ``done``, the agent's last event. Counts that the event
     lacks are left out."""
-    taken, kept, holes = done.get("taken"), done.get("kept"), done.get("holes")
-    pairs = taken.items() if isinstance(taken, dict) else ()
-    by_peer = tuple((peer, count) for peer, count in pairs if isinstance(count, int))
+    by_peer, kept, holes = _by_peer(done), done.get("kept"), done.get("holes")
     # The agent's download counts only the files that its store lacked.
     stored = max(size - lacked, 0) if isinstance(lacked := done.get("bytes"), int) else 0
     return Fetched(

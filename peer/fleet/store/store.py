@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Final
 
 from peer.content.manifest import Kind, Manifest
-from peer.files.destination import explained
+from peer.files.destination import explained, part_path
 from peer.files.scan import Scanned, SourceFile
 from peer.fleet.store.arrivals import Arrivals, Inherited
 from peer.fleet.store.arriving import ArrivingTree
@@ -312,6 +312,10 @@ class ContentStore:
         """Return the path to which ``content`` is fetched. The next fetch resumes from what has
         arrived there, even after a restart."""
         return self._arrivals.place_for(content)
+
+    def partial_of(self, content: bytes) -> Path:
+        """Return the path of the partial in which ``content`` arrives. It creates nothing."""
+        return part_path(self._layout.incoming(content).arrived, content)
 
     def room_for(
         self,

@@ -33,7 +33,13 @@ from typing import TYPE_CHECKING, Any, Protocol
 from peer.content.manifest import Kind, Manifest, content_id, decode
 from peer.content.pieces import Run, Span
 from peer.content.ranges import Ranges
-from peer.files.destination import FreeBytes, check_destination, exists, free_bytes
+from peer.files.destination import (
+    FreeBytes,
+    check_destination,
+    exists,
+    free_bytes,
+    without_delivery,
+)
 from peer.files.leftovers import Relay
 from peer.files.resume import LocalPieces, RepairablePieces, manifest_to_repair
 from peer.files.scan import Scanned
@@ -269,6 +275,7 @@ class Download:
         self._held = HeldPieces()
         self.down, self.waiting = self.pool.down, set[IdleConnection]()
         self._destination, self._options, self._limits = destination, options, limits
+        self._without_delivery = without_delivery(destination)
         self._manifest_bytes, self._may_read = trackers.manifest_bytes, trackers.may_read
         self._service = service or PartialService(content)
         self._neighbours, self._progress, self._source = neighbours, progress, source
@@ -320,17 +327,21 @@ class Download:
 
     def run(self) -> Fetched:
         """Download the content. Afterwards the destination is complete, or an error is raised and
-        it does not exist. If the options need no piece, nothing is written and the result has no
+        it is as before. If the options need no piece, nothing is written and the result has no
         bytes.
 
         Raises :class:`NoSource`, :class:`LocalError` (this machine), :class:`BadRequest` (invalid
         content), :class:`Cancelled`.
         """
+        started_s = time.monotonic()
         try:
             with self._counters.fetching(self), self._cancel.waking(self.cancel):
                 return self._run()
         except BaseException as error:
             self.error = error
+            if (relay := self._options.relay) is not None:
+                with self.changed:
+                    relay.spent.add(time.monotonic() - started_s, dict(self._peers.bytes_by_peer))
             raise
         finally:
             if self._owns_pool:
@@ -836,7 +847,13 @@ class Download:
             with self.changed:
                 is_cut_off = not (moment.peers or gain_bytes_s or self.swarm.done or self._works())
                 trouble = self._peers.first_trouble() if is_cut_off else ""
-            moment = AgentProgress(**asdict(moment), travel_bytes_s=travel_bytes_s, trouble=trouble)
+                taken = self._peers.bytes_by_peer
+            moment = AgentProgress(
+                **asdict(moment),
+                travel_bytes_s=travel_bytes_s,
+                trouble=trouble,
+                bytes_by_peer=taken,
+            )
             self._progress(replace(moment, rate_bytes_s=gain_bytes_s))
         else:
             self._progress(replace(moment, rate_bytes_s=travel_bytes_s))
@@ -851,7 +868,7 @@ class Download:
 
     def _outcome(self) -> str:
         kept = self.store.what_is_kept() if self.store else ""
-        return self._options.outcome or f"{self._destination} was not created{kept}"
+        return self._options.outcome or f"{self._without_delivery}{kept}"
 
     def _what_is_missing(self, silent_s: float) -> str:
         with self.changed:

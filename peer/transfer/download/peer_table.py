@@ -441,7 +441,11 @@ class PeerTable(KnownPeers[DownloadConnection]):
     @property
     def bytes_by_peer(self) -> tuple[tuple[str, int], ...]:
         """Peers that sent at least one piece, with the bytes of each."""
-        return tuple((entry.peer, entry.bytes_received) for entry in self if entry.bytes_received)
+        sent = (
+            (peer.peer, peer.bytes_received + sum(one.bytes_verified for one in peer.connections))
+            for peer in self
+        )
+        return tuple((peer, count) for peer, count in sent if count)
 
     def troubles(self) -> list[str]:
         """Describe what went wrong with each peer, for an error message."""

@@ -90,7 +90,8 @@ def test_a_fetch_under_way_outlasts_the_gap_and_mixes_nothing(
     fetched = job.result(LIMIT_S)
     assert (fetched.version, fetched.content) == (2, second.content)
     assert world.copy.read_bytes() == data and world.inbox() == ["copy"]
-    assert bool(fetched.bytes_resumed) == (data is NEW)
+    travelled = sum(count for _, count in fetched.bytes_by_peer)
+    assert fetched.bytes_resumed == 0 and (travelled == len(data)) == (data is NEW)
 
 
 @pytest.mark.full

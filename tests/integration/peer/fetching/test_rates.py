@@ -1,5 +1,6 @@
 """If a test here fails, a fetch reports a rate that the network has not carried."""
 
+import copy
 import random
 
 import pytest
@@ -8,7 +9,7 @@ from fake_client import FakeClient
 from peer import Peer
 from peer.files.destination import part_path
 from peer.fleet.agent_socket import events
-from peer.progress import AgentProgress, RateMeter
+from peer.progress import AgentProgress, Fetched, RateMeter, Spent
 
 PIECE = 512 * 1024
 A, B, C = (random.Random(seed).randbytes(PIECE) for seed in range(3))
@@ -37,3 +38,21 @@ def test_the_rate_counts_only_bytes_that_travel(tmp_path, counts, here):
 def test_programs_get_the_rate_on_the_network_from_an_agent():
     told = events.of_progress(AgentProgress(1, 2, 1, 900.0, travel_bytes_s=9.0))
     assert events.progress_in(told).rate_bytes_s == 9.0 and "travel_bytes_s" not in told
+
+
+def test_a_result_includes_the_transfers_that_were_given_up(tmp_path):
+    spent = Spent()
+    spent.add(20.0, {"ann": 50})
+    spent.add(3.0, {"ann": 10, "bob": 10})
+    last = Fetched(tmp_path, bytes(32), 100, 1.0, 1, (), (("ann", 5),), bytes_resumed=95)
+    whole = spent.added_to(last)
+    assert (whole.seconds, whole.peers, whole.bytes_resumed) == (24.0, 2, 25)
+    assert dict(whole.bytes_by_peer) == {"ann": 65, "bob": 10}
+
+
+def test_the_progress_of_an_agent_keeps_the_positions_of_release_0_9_0():
+    old = [1, 2, 1, 900.0, "fetching", None, False, 9.0, "refused"]
+    (loaded := AgentProgress.__new__(AgentProgress)).__setstate__(old)
+    assert loaded == AgentProgress(*old) and (loaded.trouble, loaded.lacking) == ("refused", "")
+    new = AgentProgress(*old, lacking="'notes'", bytes_by_peer=(("ann", 1),))
+    assert copy.copy(new) == new

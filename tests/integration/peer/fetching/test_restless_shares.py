@@ -3,6 +3,7 @@ each edit with the whole folder."""
 
 import logging
 import random
+import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
 
@@ -12,10 +13,12 @@ from further_cases import extended
 from peer_world import QUICK, small_pieces
 from waiting import LIMIT_S, wait_until
 
-from peer import NoSource, Peer
+from peer import Cancelled, NoSource, Peer
 from peer.fetching import moving_on
 from peer.files import resume, touches
+from peer.files.partial import is_held
 from peer.files.store import PieceFiles
+from peer.fleet.fetching.through_agent import AgentFetch
 from peer.following import catching_up, superseded
 from peer.transfer.download import arriving
 from peer.transfer.download.downloader import Download
@@ -24,6 +27,7 @@ from peer.transfer.watching import settling, watcher
 pytestmark = [pytest.mark.full, pytest.mark.tracker_cluster(nodes=1)]
 FILM = random.Random(1).randbytes(3 * 512 * 1024 + 1)
 NEVER = 10**6
+PARTIALS = "store/incoming/*/.*.part"
 
 
 class Office:
@@ -129,11 +133,20 @@ def test_a_first_copy_outlasts_edits_and_takes_each_piece_once(office, caplog, h
         options = {"load": lambda fetched: None} if how == "load" else {"dest": office.copy}
         fetched = next(office.ends.enter_context(closing(bob.follow("docs", **options))))
     else:
-        fetched = bob.fetch("docs", office.copy)
+        moments, run = [], Download.run
+
+        def heard(download):  # what an agent has at its first report was there before
+            wait_until(lambda: moments or how != "by agent", "the agent's first report")
+            return run(download)
+
+        office.monkeypatch.setattr(Download, "run", heard)
+        fetched = bob.fetch("docs", office.copy, progress=moments.append)
         assert [*office.copy.parent.iterdir()] == [office.copy]
     assert fetched.version == 5 and office.is_copied(fetched.path)
     assert fetched.by_agent == (how == "by agent") and not office.read
     assert sum(office.written) < 1.5 * len(FILM)
+    assert fetched.bytes_resumed == 0 and fetched.peers == 1
+    assert len(FILM) < sum(count for _, count in fetched.bytes_by_peer) < 1.5 * len(FILM)
     warnings = [one for one in caplog.records if one.levelno >= logging.WARNING]
     assert len(warnings) <= 1
 
@@ -164,7 +177,7 @@ def test_a_fetch_that_gains_nothing_ends_and_names_the_file(office, monkeypatch)
         moving_on.Headway, "is_stuck", lambda one, _, now_s: is_stuck(one, 0, now_s)
     )
     office.edit_before_downloads(2, publishes_last=False)
-    with pytest.raises(NoSource, match=r"changes faster .*'notes'.* --exclude"):
+    with pytest.raises(NoSource, match=r"'notes' of docs@v2, .* or has left.* --exclude"):
         office.bob.fetch("docs", office.copy)
     assert office.downloads == 2 and not office.copy.exists()
 
@@ -188,6 +201,71 @@ def test_the_next_fetch_keeps_what_a_failed_one_has_of_an_earlier_version(office
         office.rest()
     assert office.bob.fetch("docs", office.copy).bytes_resumed == len(FILM)
     assert office.is_copied(office.copy)
+
+
+def give_the_agent_up_once_it_lacks(office):
+    """Return a progress callback that ends the wait for the agent when no peer has the rest."""
+    fetches, init = [], AgentFetch.__init__
+
+    def noted(fetch, *arguments, **options):
+        init(fetch, *arguments, **options)
+        fetches.append(fetch)
+
+    def progress(moment):
+        if moment.lacking == "'notes'":
+            fetches[0]._patience_s = -1
+
+    office.monkeypatch.setattr(AgentFetch, "__init__", noted)
+    return progress
+
+
+def test_an_update_has_the_file_that_the_agent_waits_for(office):
+    office.bob.fetch("docs", office.copy)
+    (office.copy / "film").unlink()
+    office.keep_editing()
+    office.written.clear()
+    progress = give_the_agent_up_once_it_lacks(office)
+    fetched = office.with_agent().fetch("docs", office.copy, update=True, progress=progress)
+    assert (fetched.version, fetched.by_agent) == (1, False)
+    assert (office.copy / "film").read_bytes() == FILM
+    assert sum(office.written) < 1.5 * len(FILM)  # the film came from the agent's partial
+
+
+@pytest.mark.parametrize("first", ["runs", "was cancelled"])
+def test_an_agent_copies_what_it_has_of_another_version(office, monkeypatch, first):
+    bob, stop, moments = office.with_agent(), threading.Event(), []
+    monkeypatch.setattr(Download, "_lacking", lambda _: "")  # so its partial is not passed on
+    office.keep_editing()
+    with ThreadPoolExecutor() as pool, ExitStack() as ends:
+        ends.callback(stop.set)
+        job = pool.submit(
+            bob.fetch, "docs@v1", office.top / "first", cancel=stop, progress=moments.append
+        )
+        wait_until(lambda: moments and moments[-1].bytes_done == len(FILM), "the film is there")
+        if first == "was cancelled":
+            stop.set()
+            assert isinstance(job.exception(LIMIT_S), Cancelled)
+            wait_until(lambda: not any(map(is_held, office.top.glob(PARTIALS))), "the agent stops")
+        office.rest()
+        fetched = bob.fetch("docs", office.copy)
+    assert fetched.by_agent and fetched.bytes_resumed == len(FILM) and office.is_copied(office.copy)
+
+
+@pytest.mark.parametrize("has_agent", [False, True])
+def test_a_cancelled_update_says_that_the_copy_is_unchanged(office, has_agent):
+    office.bob.fetch("docs", office.copy)
+    office.rest()
+    office.keep_editing()
+    bob, stop = office.with_agent() if has_agent else office.bob, threading.Event()
+    with pytest.raises(Cancelled, match="copy is unchanged"):
+        bob.fetch(
+            "docs",
+            office.copy,
+            update=True,
+            cancel=stop,
+            progress=lambda one: one.lacking and stop.set(),
+        )
+    assert (office.copy / "notes").read_bytes() == b"first"
 
 
 def test_an_unchanged_file_can_be_had_while_another_is_edited(office):

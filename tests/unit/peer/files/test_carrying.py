@@ -154,6 +154,19 @@ def test_a_hash_of_another_length_or_piece_size_counts_for_nothing(fetch):
     assert fetch.finish({"a": A}, manifest_of({"a": A}, 2 * PIECE)) == 1
 
 
+@pytest.mark.parametrize(
+    ("files", "travelling", "is_read"),
+    [({"a": A, "b": b"b"}, 1, True), ({"b": b"b"}, 1, False), ({"b": b""}, 0, False)],
+)
+def test_another_partial_is_read_only_if_much_is_missing(fetch, files, travelling, is_read):
+    other = fetch.give_up({"a": A})
+    fetch.relay = Relay()
+    fetch.relay.unknown = other
+    with closing(fetch.begin(files)) as store:
+        assert (fetch.fill(store, files), bool(fetch.read)) == (travelling, is_read)
+    assert (other / "a").read_bytes() == A
+
+
 def test_a_renamed_file_does_not_follow_a_link_out_of_the_partial(fetch, tmp_path_factory):
     (fetch.give_up({"a": A}) / "x").symlink_to(outside := tmp_path_factory.mktemp("outside"))
     fetch.finish({"x/y/a": A})
