@@ -126,12 +126,18 @@ def test_a_signal_handler_that_stops_the_reader_holds_up_no_call(start, caller):
         )
 
     def handle(*_):
-        replies.put(ask() if caller == "the handler" else start(ask).result(LIMIT_S))
+        if only_once.acquire(blocking=False):
+            replies.put(ask() if caller == "the handler" else start(ask).result(LIMIT_S))
+
+    def is_handled():
+        """Python misses a signal that comes just before a system call, until that returns."""
+        signal.pthread_kill(threading.main_thread().ident, signal.SIGUSR1)
+        return only_once.locked()
 
     def interrupt():
         line, request = one.next()
         wait_until(is_waiting.is_set, "the main thread reads")
-        signal.pthread_kill(threading.main_thread().ident, signal.SIGUSR1)
+        wait_until(is_handled, "the handler runs")
         try:
             reply = replies.get(timeout=LIMIT_S)
             line.answer(request, NONE)
@@ -140,7 +146,7 @@ def test_a_signal_handler_that_stops_the_reader_holds_up_no_call(start, caller):
             tracker.close()
             raise
 
-    replies, is_waiting = queue.SimpleQueue(), threading.Event()
+    replies, is_waiting, only_once = queue.SimpleQueue(), threading.Event(), threading.Lock()
     with Holding("invitations") as one, client(one) as tracker:
         ask()
         (shared,) = tracker._requester._connections._open.values()
