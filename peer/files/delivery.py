@@ -145,7 +145,7 @@ class Delivery:
         if is_tree and self._update and exists(self._destination):
             with LATE_IMPORT:
                 from peer.files.turns import turn_at
-            self._held.enter_context(turn_at(self._destination, on_piece))
+            self._held.enter_context(turn_at(self._destination, self._partial.path, on_piece))
         if self._update:
             check_at_the_end(self._destination, tree=is_tree)
         if self.changes is not None and self._arrivals is not None:

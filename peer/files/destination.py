@@ -339,11 +339,19 @@ def check_kind(destination: Path, *, tree: bool) -> None:
 def part_path(destination: Path, content: bytes) -> Path:
     """Return the hidden path at which a content is written until it is complete. It is on the same
     file system as the destination."""
-    name = os.fsencode(destination.name)[:PART_NAME_BYTES_MAX]
-    # A name that is cut inside a character would not be valid text.
-    text = name.decode(errors="ignore")
     directory = destination if _holds_its_partial(destination) else destination.parent
-    return directory / f".{text}.{content.hex()[:8]}.part"
+    return directory / f".{shortened(destination.name)}.{content.hex()[:8]}.part"
+
+
+def spare_of(destination: Path) -> Path:
+    """Return the path that a follower's partial has while it is exchanged for the old files."""
+    return destination.with_name(f".{shortened(destination.name)}.switch")
+
+
+def shortened(name: str) -> str:
+    """Return as much of ``name`` as fits into a temporary name."""
+    # A name that is cut inside a character would not be valid text.
+    return os.fsencode(name)[:PART_NAME_BYTES_MAX].decode(errors="ignore")
 
 
 def partials_of_others(destination: Path, content: bytes) -> list[Path]:

@@ -55,8 +55,8 @@ OnPiece = Callable[[], object]
 class Inventory:
     """What one fetch knows about the files at ``top``, by their paths in the tree.
 
-    With ``verify``, it takes no stamps from the record. ``manifests`` are the versions in a
-    follower's record, by their ids. ``name`` is the one that is fetched.
+    With ``verify``, the recorded stamps prove nothing from now on. ``manifests`` are the versions
+    in a follower's record, by their ids. ``name`` is the one that is fetched.
     """
 
     def __init__(
@@ -85,7 +85,7 @@ class Inventory:
         """The modification times of the borrowed files that :meth:`save_unchanged` has found."""
         self._record: dict[str, Any] = {}
         with suppress(P2PError):
-            self._load(takes_stamps=self.is_reliable and not verify)
+            self._load(verify=verify)
 
     def place_of(self, path: str) -> str:
         return f"{self._top}/{path}" if path else str(self._top)
@@ -282,7 +282,7 @@ class Inventory:
 
     # -- the record -------------------------------------------------------------------------------
 
-    def _load(self, *, takes_stamps: bool) -> None:
+    def _load(self, *, verify: bool) -> None:
         cache = hash_cache.from_environment()
         record = self._record = {} if cache is None else cache.read(self._key)
         content, encoded, joined = (record.get(key) for key in ("content", "manifest", "stamps"))
@@ -292,6 +292,9 @@ class Inventory:
         if version is None and isinstance(encoded, bytes):
             version = decode(encoded)
         self.version = version
+        if verify and cache is not None and record.get("reliable"):  # also if this fetch fails
+            cache.write(self._key, record := self._record | {"reliable": False})
+            self._record = record
         if version is None:
             return
         self._recorded = {
@@ -300,7 +303,7 @@ class Inventory:
         }
         mount = record.get("mount", b"")
         is_kept = mount is None or mount == mount_of(self._top)
-        if takes_stamps and is_kept and record.get("reliable") is True:
+        if self.is_reliable and is_kept and record.get("reliable") is True:
             self._known = {**self._recorded}
             self._unsynced = set() if mount is None else {*self._known}
 

@@ -25,12 +25,13 @@ from pathlib import Path
 from peer.content.manifest import Manifest
 from peer.files import failpoints
 from peer.files.destination import (
-    PART_NAME_BYTES_MAX,
     exists,
     folded,
     is_directory,
     is_partial,
     must_stay,
+    shortened,
+    spare_of,
 )
 from peer.files.final_name import give_name
 from peer.files.inventory import Inventory
@@ -95,13 +96,9 @@ def recover(destination: Path, manifest: Manifest, written: WrittenVersions) -> 
 
 def clear_killed_switch(destination: Path, manifest: Manifest, written: WrittenVersions) -> None:
     """Free the room that a killed exchange still takes, before ``manifest`` is fetched."""
-    if exists(_spare_of(destination)):
+    if exists(spare_of(destination)):
         written.load()
         _Switch(destination, written, manifest).recover()
-
-
-def _spare_of(destination: Path) -> Path:
-    return destination.with_name(f".{_shortened(destination.name)}.switch")
 
 
 class _Switch:
@@ -119,7 +116,7 @@ class _Switch:
         self._top, self._new = destination, new
         self._staying, self._inventory = staying, inventory
         self._known = KnownFiles(written.manifests.values(), inventory)
-        self._spare = _spare_of(destination)
+        self._spare = spare_of(destination)
         self.changed: set[Path] = set()
 
     def recover(self) -> None:
@@ -275,7 +272,7 @@ class _Switch:
     def _keep_aside(self, source: Path, path: str) -> None:
         target = self._top / path
         for number in itertools.count(1):
-            name = f"{_shortened(target.name)}.kept{f'-{number}' if number > 1 else ''}"
+            name = f"{shortened(target.name)}.kept{f'-{number}' if number > 1 else ''}"
             aside = target.with_name(name)
             is_needed = path and self._is_needed(_join(path.rpartition("/")[0], name))
             if not exists(aside) and not is_needed:
@@ -300,7 +297,3 @@ def _is_second_name(one: str | Path, other: str | Path) -> bool:
 
 def _join(directory: str, name: str) -> str:
     return f"{directory}/{name}" if directory else name
-
-
-def _shortened(name: str) -> str:
-    return os.fsencode(name)[:PART_NAME_BYTES_MAX].decode(errors="ignore")

@@ -1,63 +1,57 @@
-"""Lets the updates of one destination deliver one after another.
+"""Lets the updates of one directory deliver one after another, whichever users run them.
 
 An update moves only what differs from the files that it has just seen. So if two updates of
-different versions compared and moved at once, they could leave a mix of both.
+different versions compared and moved at once, they could leave a mix of both. Each therefore locks
+the directory. Other programs may lock it too, as ``flock DIRECTORY COMMAND`` does, so an update
+waits only while another fetch has a partial there.
 """
 
 from __future__ import annotations
 
-import hashlib
 import os
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
-from tracker_raft.errors import LocalError
+from peer.files.destination import partials_at, spare_of
+from peer.files.leftovers import owner_of
+from peer.files.partial import is_held
 from tracker_raft.support.system import forks, locks
-from tracker_raft.support.system.own_files import make_directories, open_own
-from tracker_raft.support.system.user_dirs import user_state
+from tracker_raft.support.system import real_time as time
 
 LOOK_S: Final = 0.1
+WAIT_MAX_S: Final = 300.0
+"""No user who can read the directory may stop its updates for good."""
+_DIRECTORY: Final = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
 
 
 @contextmanager
-def turn_at(destination: Path, on_wait: Callable[[], object]) -> Iterator[None]:
-    """Keep this user's other updates of ``destination`` waiting during the block. ``on_wait`` is
-    called while this one waits, and may raise. If the user's state takes no lock, nobody waits."""
-    with ExitStack() as ends:
-        if (state := user_state()) is not None:
-            place = os.fsencode(destination.parent.resolve() / destination.name)
-            file = state / "updating" / hashlib.sha256(place).hexdigest()[:32]
-            while (fd := _opened(file)) is not None:
-                ends.callback(forks.close, fd)
-                if (is_taken := _take(fd, file)) is None:
-                    break
-                if is_taken:
-                    ends.callback(_remove, file)
-                    break
-                ends.close()
-                on_wait()
+def turn_at(destination: Path, own: Path, on_wait: Callable[[], object]) -> Iterator[None]:
+    """Keep other updates of ``destination`` waiting during the block. ``own`` is this one's
+    partial. ``on_wait`` is called while it waits, and may raise. Without locks, nobody waits."""
+    until_s, looks_alone = time.monotonic() + WAIT_MAX_S, 0
+    with ExitStack() as held:
+        # One look may miss a partial that is being renamed.
+        while looks_alone < 2 and time.monotonic() < until_s and _is_taken(destination, held):
+            held.close()
+            on_wait()
+            looks_alone = 0 if _has_others(destination, own) else looks_alone + 1
         yield
 
 
-def _opened(file: Path) -> int | None:
-    with suppress(OSError, LocalError):
-        make_directories(file.parent)
-        return forks.uninherited(lambda: open_own(file, os.O_RDWR | os.O_CREAT))
-    return None
-
-
-def _take(fd: int, file: Path) -> bool | None:
-    """Try to get the lock, which its last holder removes. None means that there are no locks."""
-    try:
-        return locks.lock_within(fd, LOOK_S) and os.path.samestat(os.fstat(fd), file.lstat())
-    except FileNotFoundError:
-        return False
-    except OSError:
-        return None
-
-
-def _remove(file: Path) -> None:
+def _is_taken(destination: Path, held: ExitStack) -> bool:
+    """Try to lock the directory for as long as ``held``, and return whether somebody was ahead."""
     with suppress(OSError):
-        file.unlink()
+        held.callback(
+            forks.close, fd := forks.uninherited(lambda: os.open(destination, _DIRECTORY))
+        )
+        is_locked = locks.lock_within(fd, LOOK_S)
+        return not (is_locked and os.path.samestat(os.fstat(fd), destination.lstat()))
+    return False
+
+
+def _has_others(destination: Path, own: Path) -> bool:
+    """Return whether another fetch may be running. Nobody can test another user's partial."""
+    places = {*partials_at(destination), spare_of(destination)} - {own}
+    return any(is_held(one) or owner_of(one) not in (None, owner_of(own)) for one in places)

@@ -41,7 +41,6 @@ STATE: Final[Shape] = {
     "downloads/": {r"\.?\d+-\d+@.*": None},
     "followed/": {"[0-9a-f]{32}/": None},
     "watched/": {"[0-9a-f]{32}-[0-9a-f]{8}/": None},
-    "updating/": {"[0-9a-f]{32}": None},
     "loaded/": {"[0-9a-f]{16}/": None},
     "pushed/": {ID: None, _WHOLE.format(ID): None},
     "stores/": {"default|[0-9a-f]{32}": None, UNFINISHED: None},

@@ -1,6 +1,7 @@
 """An update leaves the files alone that are right, and still shows one whole version at a time."""
 
 import errno
+import math
 import os
 import random
 import shutil
@@ -29,12 +30,12 @@ from edited_trees import (
 from waiting import LIMIT_S
 
 from peer.content.file_filter import patterns_of
-from peer.files import failpoints, inventory, resume, stamps, written
+from peer.files import failpoints, inventory, resume, stamps, turns, written
 from peer.files.destination import NoSpace
 from peer.files.partial import PartialChanged
 from peer.files.written import WrittenVersions
 from tracker_raft.errors import Damaged
-from tracker_raft.support.system import syscalls
+from tracker_raft.support.system import locks, syscalls
 
 
 @pytest.fixture(autouse=True)
@@ -231,6 +232,14 @@ def test_verify_reads_every_file(dest, reads):
     assert set(reads) == {"top", "large", "one", "two", "three", "run", "four"}
 
 
+def test_stamps_prove_nothing_after_a_verify_that_has_not_finished(dest, reads):
+    dest.get(OLD)
+    dest.options(verify=True)
+    reads.clear()
+    dest.get(OLD)
+    assert "four" in reads
+
+
 def rewrite_secretly(place, text):
     before = place.stat()
     place.write_text(text)
@@ -381,6 +390,13 @@ def test_two_updates_at_once_leave_one_whole_version(tmp_path, monkeypatch):
         one.finish()
         thread.join()
     assert (described(dest.place), len(outcomes)) == (first, 1)
+
+
+def test_a_lock_of_another_program_on_the_directory_holds_up_no_update(dest, monkeypatch):
+    monkeypatch.setattr(turns, "WAIT_MAX_S", math.inf)
+    with locks.locked(os.open(dest.place, os.O_RDONLY)):
+        dest.get(new := edited(OLD, EDITS["one file"]))
+    assert described(dest.place) == new
 
 
 def test_files_that_stay_are_synced_once(dest, monkeypatch):
