@@ -257,7 +257,13 @@ def edit(folder: Path, scale: Scale) -> Iterator[Figure]:
 
 
 def edit_100000(folder: Path, scale: Scale) -> Iterator[Figure]:
-    return _followed(folder, small_files(scale.of(100_000)), scale.rounds)
+    """How our costs grow. Syncthing needs about an hour for its first copy of so many files."""
+    many, few = (
+        _measured(folder / str(count), small_files(scale.of(count)), scale.rounds, (_follow,))
+        for count in (100_000, 10_000)
+    )
+    for (words, (ours,)), (fewer, (theirs,)) in zip(many.items(), few.items(), strict=True):
+        yield from figures(f"`follow`, an edit of {words}", f"ours with {fewer}", ours, theirs)
 
 
 def edit_large(folder: Path, scale: Scale) -> Iterator[Figure]:

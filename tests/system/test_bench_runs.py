@@ -151,6 +151,11 @@ RUNS = [
             ("edit-update", "`get --update`, an edit of 1 of 50 files: on the wire", needs_rsync),
         )
     ),
+    slow(
+        "report --case edit-100000 --runs 1 --scale 0.005",
+        "`follow`, an edit of 1 of 500 files: on the wire",
+        needs_namespaces,
+    ),
     slow("report --case played-3000 --scale 0.002", "kept open by each of 6 played hosts"),
     run("rollout --agents 2 --pieces 10 --runs 1 --seconds 0.1", "tenth"),
     run("s3 --mb 2 --runs 1", "warm_of_nginx", needs_namespaces, needs_nginx),
