@@ -140,8 +140,8 @@ class Fetcher:
 
     def _fetch(self, wanted: ResolvedRequest, found: Resolved) -> Fetched:
         """Bring one version to its destination, and serve it if the request seeds."""
+        request = self.destinations.with_records(wanted)
         try:
-            request = self.destinations.with_records(wanted)
             if wanted.follows:
                 with LATE_IMPORT:
                     from peer.fetching.followed import obtain_followed
@@ -152,6 +152,9 @@ class Fetcher:
             if (explained := with_remedy(error, wanted)) is error:
                 raise
             raise explained from None
+        finally:
+            if request.options.inventory is not None:
+                request.options.inventory.forget()
         if (relay := wanted.options.relay) is not None:
             fetched = relay.spent.added_to(fetched)
             relay.end()

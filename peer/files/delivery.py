@@ -256,6 +256,11 @@ class Delivery:
             if self.changes is not None and not self._has_moved:
                 self.changes.unlink()
 
+    def forget(self) -> None:
+        """Drop what is known about each file. An ended download lasts until the next collection of
+        reference cycles, and a follower may have had many by then."""
+        self.changes = self._arrivals = None
+
 
 def sync_all(
     places: Iterable[str], near: Path, *, is_plain: bool, may_be_gone: bool = False

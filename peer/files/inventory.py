@@ -280,6 +280,12 @@ class Inventory:
                 if same_but_change_time(stamps, known[0]) and _runs(status) == entry.executable:
                     self._known[path] = stamps, entry
 
+    def forget(self) -> None:
+        """Free the memory, once the fetch has ended."""
+        self._known, self._recorded, self._record = {}, {}, {}
+        self._read, self._guessed, self._unsynced = set(), set(), set()
+        self.version = self.scanned = None
+
     # -- the record -------------------------------------------------------------------------------
 
     def _load(self, *, verify: bool) -> None:

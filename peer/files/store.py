@@ -549,6 +549,7 @@ class PieceFiles(Movable):
             self._target.remove()
         self._partial.unlock()
         self._target.unlock()
+        self._delivery.forget()
 
     @property
     def kept(self) -> Path | None:
