@@ -90,6 +90,10 @@ def test_running_hosts_carry_on_with_a_restored_node(team, p2p):
     def serves(name):
         wait_until(lambda: p2p("certs", "--data-dir", team.place / name).returncode == 0, name)
 
+    def has_copy():
+        (listed,) = json.loads(team.run("ann", "ls", "models/a", "--json").stdout)
+        return not listed.get("missing_copies")
+
     with team.running("old", "node", "--data-dir", "n1", "--secure", *listen):
         serves("n1")
         team.admit("gpu", "reader", "n1")
@@ -109,6 +113,7 @@ def test_running_hosts_carry_on_with_a_restored_node(team, p2p):
     with team.running("new", "node", "--data-dir", "new", "--cluster", "b", *listen):
         serves("new")
         assert "v2 was there before" in team.run("gpu", "get", STABLE, fails=True).stderr
+        wait_until(has_copy, "the agent has reported its copies, which it does after it has joined")
         team.push("two")
         team.run("ann", "rollout", STABLE, "--wait", "--timeout", "120s")
         assert team.fetched("gpu", "after") == team.fetched("late", "other") == "two"
