@@ -170,6 +170,14 @@ def test_a_backup_of_hard_links_makes_no_update_copy(dest, tmp_path, monkeypatch
         entries = new
 
 
+def test_a_changed_mode_arrives_on_a_volume_that_refuses_chmod(tmp_path, follows, monkeypatch):
+    monkeypatch.setattr(os, "fchmod", refuse(errno.EPERM))
+    (dest := Copy(tmp_path, download, follows)).get(OLD)
+    age(dest.place)
+    dest.get(new := edited(OLD, edit := EDITS["a mode"]))
+    assert (described(dest.place), with_new_date(dest.place)) == (new, changed_by(edit))
+
+
 def test_a_reader_of_a_replaced_file_keeps_the_old_bytes(dest):
     with (dest.place / "large").open() as file:
         dest.get(edited(OLD, {"large": LARGE[:-4] + "new\n"}))
