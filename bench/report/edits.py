@@ -180,7 +180,7 @@ class Workload:
             (top / path).write_bytes(chance.randbytes(size))
 
     def changes(self, files: int, chance: random.Random) -> list[Change]:
-        """Draw changes of so many files, each in another top-level directory."""
+        """Return ``files`` random changes, each in a different top-level directory."""
         by_directory: dict[str, Change] = {}
         while len(by_directory) < files:
             path = chance.choice([*self.sizes])
@@ -257,7 +257,7 @@ def edit(folder: Path, scale: Scale) -> Iterator[Figure]:
 
 
 def edit_100000(folder: Path, scale: Scale) -> Iterator[Figure]:
-    """How our costs grow. Syncthing needs about an hour for its first copy of so many files."""
+    """Compare our costs among 100,000 and 10,000 files. Syncthing would copy for an hour."""
     many, few = (
         _measured(folder / str(count), small_files(scale.of(count)), scale.rounds, (_follow,))
         for count in (100_000, 10_000)

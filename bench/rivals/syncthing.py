@@ -1,6 +1,6 @@
 """Syncthing 2 on two hosts that share one folder.
 
-It has its default settings, except that it contacts nobody but the other host.
+It uses its default settings, but contacts only the other host.
 """
 
 from __future__ import annotations

@@ -52,10 +52,13 @@ def _recognise_earlier(
     """Add to ``written`` the earlier versions of the name whose files may be at the destination.
     This is needed only if the destination has no such record yet."""
     place = request.destination
+    if written.manifests:
+        return
     inventory = request.options.inventory or Inventory(place)
-    if not written.manifests and inventory.version is not None and inventory.is_of_this_name:
+    if inventory.version is not None and inventory.is_of_this_name:
         written.add(inventory.version)  # a fetch has made this copy
-    if written.manifests or request.record is None or request.offline:
+        return
+    if request.record is None or request.offline:
         return
     earlier: list[FileRecord] = []
     with suppress(P2PError, OSError):

@@ -1,4 +1,4 @@
-"""Moves a fetch on to the version that has replaced its own, if nobody serves the rest of its own.
+"""Moves a fetch on to the next version if no peer has the pieces that it still needs.
 
 A person who edits shared files takes them out of one version, and publishes the next a little
 later. By then they may have edited again, so that version too may be served only in part.

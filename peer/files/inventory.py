@@ -6,7 +6,8 @@ Rules
   stay the same, if they are reliable (:mod:`peer.files.stamps`). Other knowledge is only a guess,
   with which a fetch may plan.
 * A link or a rename changes only the change time. After making one, a fetch takes the new stamps.
-* Whoever destroys a file asks :meth:`Inventory.hashed`, which knows only what this fetch has read.
+* Before a follower replaces or deletes a file, it asks :meth:`Inventory.hashed`. That answers only
+  for files that this fetch has read.
 * The record is in the user's hash cache. Without it, the files are hashed.
 
 The record is a map:

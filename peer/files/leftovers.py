@@ -48,8 +48,8 @@ _KEY_BYTES: Final = 16
 REPLACED_MAX: Final = 32
 """The most replaced versions of one destination that a later fetch recognises."""
 READ_FACTOR: Final = 16
-"""Another partial is searched for equal pieces only if it is at most this many times as large as
-what is missing."""
+"""A fetch searches another partial, or files that it neither needs nor deletes, for equal pieces
+only if they are at most this many times as large as what is missing."""
 
 
 def for_this_user(usual: Path, volume: Volume | None = None) -> Path:
@@ -188,7 +188,7 @@ class Relay:
         self._left: Left | None = None
 
     def worth_reading(self, lacking_bytes: int) -> Path | None:
-        """Return :attr:`unknown` if that may pay for a download which lacks so many bytes."""
+        """Return :attr:`unknown`, unless it is too large to search for ``lacking_bytes``."""
         if self.unknown is not None and self.unknown != self.part and lacking_bytes:
             with suppress(OSError):  # it may be another user's
                 if allocated_bytes(self.unknown) <= READ_FACTOR * lacking_bytes:

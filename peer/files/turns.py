@@ -29,7 +29,8 @@ _DIRECTORY: Final = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
 @contextmanager
 def turn_at(destination: Path, own: Path, on_wait: Callable[[], object]) -> Iterator[None]:
     """Keep other updates of ``destination`` waiting during the block. ``own`` is this one's
-    partial. ``on_wait`` is called while it waits, and may raise. Without locks, nobody waits."""
+    partial. ``on_wait`` is called while it waits, and may raise. On a volume without locks, the
+    block begins at once."""
     until_s, looks_alone = time.monotonic() + WAIT_MAX_S, 0
     with ExitStack() as held:
         # One look may miss a partial that is being renamed.
@@ -52,6 +53,7 @@ def _is_taken(destination: Path, held: ExitStack) -> bool:
 
 
 def _has_others(destination: Path, own: Path) -> bool:
-    """Return whether another fetch may be running. Nobody can test another user's partial."""
+    """Return whether another fetch may be running. Another user's partial always counts, because
+    this user cannot test its lock."""
     places = {*partials_at(destination), spare_of(destination)} - {own}
     return any(is_held(one) or owner_of(one) not in (None, owner_of(own)) for one in places)

@@ -34,7 +34,7 @@ from peer.files.arrivals import set_time
 from peer.files.differences import Differences, at_or_below, parent_of
 from peer.files.hash_cache import modification_time_in, same_but_change_time, size_in, stamps_of
 from peer.files.inventory import Inventory, OnPiece
-from peer.files.leftovers import drop_links
+from peer.files.leftovers import READ_FACTOR, drop_links
 from peer.files.merging import Steps
 from peer.files.partial import Partial, PartialChanged
 from peer.files.resume import Found, PossiblePiece
@@ -48,9 +48,6 @@ if TYPE_CHECKING:
 UPSETS_MAX: Final = 2
 """After the destination has changed this often under a fetch, the fetch copies all files. No
 further change can fail it then."""
-OTHERS_FACTOR: Final = 16
-"""Files that an update neither needs nor deletes are searched for equal pieces only if they are at
-most this many times as large as what is missing."""
 
 
 class Update:
@@ -128,7 +125,7 @@ class Update:
         stamps, extra = self._first.found.files, self._first.extra
         paths = stamps.keys() - self.staying
         others = {path for path in paths & extra if not self._is_replaced(path)}
-        if sum(size_in(stamps[path]) for path in others) > OTHERS_FACTOR * lacking_bytes:
+        if sum(size_in(stamps[path]) for path in others) > READ_FACTOR * lacking_bytes:
             paths -= others
         files = {path: stamps[path] for path in sorted(paths)}
         self._inventory.read(files, self._manifest.piece_bytes, on_piece, found)
