@@ -28,6 +28,8 @@ META_FIELDS: Final = ("meta", "clear_meta")
 
 ORIGIN_KEY: Final = "p2p_read_from"
 """The key under which the publisher signs the :func:`origin_note`. Records show it apart."""
+LIVE_KEY: Final = "p2p_live"
+"""The key that marks the versions of a live share, whose files do not depend on each other."""
 
 _KEY: Final = re.compile(rf"[A-Za-z][A-Za-z0-9_]{{0,{META_KEY_CHARS_MAX - 1}}}")
 _INTEGER_BITS_MAX: Final = 4 * META_BYTES_MAX

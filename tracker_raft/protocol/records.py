@@ -26,7 +26,7 @@ from tracker_raft.protocol.fields import (
     check_text,
     parse_content_hex,
 )
-from tracker_raft.protocol.meta import NO_META, ORIGIN_KEY, checked_meta, without_origin
+from tracker_raft.protocol.meta import LIVE_KEY, NO_META, ORIGIN_KEY, checked_meta, without_origin
 from tracker_raft.protocol.signatures import check_signature
 from tracker_raft.support import deprecated
 from tracker_raft.support.as_json import AsJson, HexBytes, json_ready
@@ -90,6 +90,12 @@ class FileRecord(AsJson):
     def origin(self) -> str:
         """The URL from which the version was published, or empty text."""
         return self.origin_note.partition(" ")[2]
+
+    @property
+    def is_live(self) -> bool:
+        """Whether a live share has published the version, so that its files may arrive one by
+        one."""
+        return self.meta.get(LIVE_KEY) == "true"
 
     @property
     def signed_meta(self) -> Mapping[str, str]:
