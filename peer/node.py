@@ -253,6 +253,7 @@ class Peer(FleetCalls, OriginCalls):
         progress: scan.HashProgress | None = None,
         on_withdrawn: Callable[[str], object] | None = None,
         watch: bool = False,
+        live: bool = False,
         on_published: Callable[[FileRecord], object] | None = None,
     ) -> Shared:
         """Publish a file or directory, and serve it until this peer closes.
@@ -279,6 +280,9 @@ class Peer(FleetCalls, OriginCalls):
                 files of editors. The share ends if somebody else changes or places the name. It
                 needs no ``replace`` if the newest version is from an ended watched share of this
                 machine, with the same path, patterns and ``follow_links``.
+            live: Watch a folder in which people work, and whose files do not depend on each other.
+                Each file is published once it has settled, and a log while it grows. One that is
+                restless or unreadable keeps its last entry. This implies ``watch``.
             on_published: With ``watch``, receives each later version, in another thread.
 
         Returns:
@@ -298,10 +302,11 @@ class Peer(FleetCalls, OriginCalls):
             ...     one.wait_for_copies(shared.content, 1, deadline_s="1s")
         """
         name = check_new_name(scan.share_name(path)) if name is None else reference_of(name)
-        if watch:
+        if watch or live:
             with LATE_IMPORT:
                 from peer.transfer.watching.watcher import Watcher  # most shares watch nothing
-            watcher = Watcher(self, self._service, name, tag, meta, on_withdrawn, on_published)
+            callbacks = on_withdrawn, on_published
+            watcher = Watcher(self, self._service, name, tag, meta, *callbacks, live=live)
             selection = Selection(include, exclude)
             return watcher.start(path, follow_links, selection, replace, rehash, progress)
         version = version_meant(self.trackers, name)

@@ -85,6 +85,7 @@ def share(
     include: str | Sequence[str] = (),
     exclude: str | Sequence[str] = (),
     watch: bool = False,
+    live: bool = False,
     **own: Unpack[PeerSettings],
 ) -> Iterator[Shared]:
     """Publish a file or directory, and serve it while the ``with`` block runs.
@@ -107,6 +108,8 @@ def share(
         exclude: Leave out the matching files, in addition to those that ``.p2pignore`` names.
         watch: Publish a new version whenever edits have settled, without the swap and lock files
             of editors. The share ends if somebody else changes or places the name.
+        live: Watch a folder in which people work, and publish each file once it has settled,
+            whatever the others do. This implies ``watch``.
         **own: Settings of the :class:`Peer`: ``trackers``, ``settings``, ``identity``, ``bind``,
             ``advertise``, ``insecure``, ``zone``, ``up_bytes_s``, ``down_bytes_s``, ``pieces``,
             ``agent`` and ``origins``. The environment and ``p2p.toml`` supply the rest.
@@ -137,6 +140,7 @@ def share(
             include=include,
             exclude=exclude,
             watch=watch,
+            live=live,
         )
 
 

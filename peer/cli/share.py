@@ -61,12 +61,14 @@ WATCH_CURE = (
     after this command ends, and 'publish' if they are already at a URL.
 
     If a file changes, the command stops serving it. It fails when nothing is left to serve. With
-    --watch, it publishes a new version instead.
+    --watch, it publishes a new version instead, once all files have settled. Use --live for a
+    folder in which people work: there, no file waits for another.
 
     \b
     Examples:
       p2p-cluster share model.bin --name models/a
       p2p-cluster share ./reports --name team/reports --watch
+      p2p-cluster share ./results --name team/results --live
       p2p-cluster share ./dataset --listen 0.0.0.0:7100 --advertise 10.0.0.5 --insecure
       p2p-cluster share ./project --exclude .venv --dry-run
       p2p-cluster share release.tar --copies 3
@@ -90,6 +92,13 @@ WATCH_CURE = (
     "of editors, refuses pushed or placed names, and fails once somebody else publishes NAME. "
     "Needs no --replace to go on after an ended --watch of this machine with the same PATH and "
     "patterns.",
+)
+@click.option(
+    "--live",
+    is_flag=True,
+    help="As --watch, for files that do not depend on each other. Publishes each file once it has "
+    "settled, and growing files such as logs every 30 s. A restless or unreadable file keeps its "
+    "last entry. Colleagues get the files one by one, so use --watch for databases and .git.",
 )
 @click.option(
     "--tag", metavar="TAG", callback=checked(check_tag), help="Move this tag to the version."
@@ -128,6 +137,7 @@ def share(
     prefix: str,
     replace: bool,
     watch: bool,
+    live: bool,
     tag: str | None,
     meta: Metadata,
     follow_links: bool,
@@ -143,8 +153,10 @@ def share(
     _check_each(path, name, each, prefix, copies)
     if each and tag is not None:
         raise click.UsageError("--each publishes many files; --tag is for a single one")
+    watch |= live
     if watch and (each or copies is not None):
-        raise click.UsageError(f"--watch and {'--each' if each else '--copies'} cannot be combined")
+        both = f"{'--live' if live else '--watch'} and {'--each' if each else '--copies'}"
+        raise click.UsageError(f"{both} cannot be combined")
     if dry_run:
         selection = Selection(include, exclude)
         if watch:
@@ -182,7 +194,8 @@ def share(
                 "on_withdrawn": served.withdrawn,
             }
             if watch:
-                options |= {"watch": True, "on_published": partial(_print_version, as_json)}
+                on_published = partial(_print_version, as_json)
+                options |= {"watch": True, "live": live, "on_published": on_published}
             try:
                 if each:
                     shared = peer.share_each(path, prefix, **options)

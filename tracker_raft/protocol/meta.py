@@ -82,6 +82,20 @@ def checked_meta(meta: Meta | None) -> Metadata:
     return found
 
 
+def given_meta(meta: Meta | None, *, live: bool = False) -> Metadata:
+    """Return the checked metadata of a new version. Only ``live`` decides whether it has
+    :data:`LIVE_KEY`, so a caller may pass on the metadata of any record."""
+    if isinstance(meta, Mapping) and LIVE_KEY in meta:
+        meta = {key: value for key, value in meta.items() if key != LIVE_KEY}
+    own = checked_meta(meta)
+    if not live:
+        return own
+    try:
+        return checked_meta({**own, LIVE_KEY: "true"})
+    except BadRequest as error:
+        raise BadRequest(f"a live share adds {LIVE_KEY}=true, and then {error}") from None
+
+
 def origin_note(url: str, draft: bytes) -> str:
     """Return the text that says where a version was read, and how that origin listed its files."""
     return f"{draft[:16].hex()} {url}"

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from contextlib import suppress
-from typing import Any, Final, Self
+from typing import Final, Self
 
 from peer.files.shared_files import Content
 from peer.transfer.announce.publishing import move_tag
@@ -21,7 +21,7 @@ from tracker_raft.client.features import META_FEATURE, supports
 from tracker_raft.errors import Busy, Conflict, NotFound, Unavailable, Unsupported
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.commands import FileRecord, check_tag
-from tracker_raft.protocol.meta import checked_meta, meta_text
+from tracker_raft.protocol.meta import meta_text
 
 STAGED_MAX: Final = 32
 """How many of the last unpublished numbers of a name are checked for a running push."""
@@ -111,13 +111,13 @@ class OwnName:
         *,
         replace: bool,
         tag: str | None,
-        meta: Mapping[str, Any] | None,
+        meta: Mapping[str, str],
     ) -> Self:
         """Publish the first version of a share. Without ``replace``, it follows other files only if
         an earlier run of the same share has published them. Raises as ``Peer.share``."""
         if tag is not None:
             check_tag(tag)
-        text, newest, after = meta_text(checked_meta(meta)) if meta else "", None, 0
+        text, newest, after = meta_text(meta), None, 0
         with suppress(NotFound):
             newest = client.lookup(name)
         if recorder.begin(newest) and newest is not None and not replace:

@@ -34,6 +34,7 @@ from peer.transfer.watching.tree import Tree
 from peer.transfer.watching.versions import Versions
 from tracker_raft.errors import BadRequest, Forbidden, LocalError, NotFound, P2PError
 from tracker_raft.protocol.commands import FileRecord, check_new_name
+from tracker_raft.protocol.meta import given_meta
 from tracker_raft.support.backoff import backoff_s
 from tracker_raft.support.output.last_resort import always_heard
 from tracker_raft.support.system import real_time as time
@@ -85,6 +86,8 @@ class Watcher:
         meta: Mapping[str, Any] | None,
         on_withdrawn: Withdrawn | None,
         on_published: Callable[[FileRecord], object] | None,
+        *,
+        live: bool = False,
     ) -> None:
         if "@" in name:
             raise BadRequest(
@@ -93,7 +96,7 @@ class Watcher:
             )
         self._owner: Owner | None = owner
         self._client, self._service = owner.client, service
-        self._name, self._tag, self._meta = check_new_name(name), tag, meta
+        self._name, self._tag, self._meta = check_new_name(name), tag, given_meta(meta, live=live)
         self._on_withdrawn, self._on_published = on_withdrawn, on_published
         self._listing_s = self._listed_s = 0.0
         """How long a listing of everything takes, and when the last one has ended."""
