@@ -43,6 +43,12 @@ from tracker_raft.support.system.stopping import stopped_by_signals
     by one instead on network volumes, and if PATH has files of your own. Those stay. If a version
     needs the path of such a file, the file is renamed with the suffix .kept.
 
+    You can work in a folder from 'share --live'. Its files are replaced one by one, and a file that
+    nobody serves holds up no other. Your edit of a file stays until the owner changes that file,
+    and is then renamed with the suffix .kept. A file that you delete returns. The command also
+    serves the unedited files, so others can fetch them while the owner is away. It never sends your
+    edits or your own files.
+
     If NAME is not published yet, the command waits. Failed fetches are reported
     and retried. A removed NAME leaves PATH as it is. The command outlasts outages. It
     fails if PATH cannot be written, or if a version has a new signer.
@@ -55,6 +61,7 @@ from tracker_raft.support.system.stopping import stopped_by_signals
     Examples:
       p2p-cluster follow models/a
       p2p-cluster follow models/a@stable
+      p2p-cluster follow lab/notes -o notes --no-seed
       p2p-cluster follow models/a -o /srv/model.bin --seed
     """,
 )
@@ -68,7 +75,12 @@ from tracker_raft.support.system.stopping import stopped_by_signals
     is_flag=True,
     help="Make hard links to the store of this machine's agent. The files are read-only.",
 )
-@click.option("--seed", is_flag=True, help="Serve each version until the next one arrives.")
+@click.option(
+    "--seed/--no-seed",
+    default=None,
+    help="Serve each version until the next one arrives, and fail if that is impossible; or serve "
+    "none. Default: serve those of a live share, if possible.",
+)
 @timeout_option("Retry a fetch")
 @time_option("--deadline", "Fail when no tracker answers for this long. Default: outlast outages.")
 @peer_options
@@ -81,7 +93,7 @@ def follow(
     fresh: bool,
     offline: bool | None,
     link: bool,
-    seed: bool,
+    seed: bool | None,
     timeout_s: float | None,
     deadline_s: float | None,
     trackers: str | None,
@@ -146,7 +158,8 @@ def follow(
                     fresh=fresh,
                     offline=offline,
                     link=link,
-                    seed=seed,
+                    seed=bool(seed),
+                    serve_live=seed is None,
                     progress=show,
                     on_failed=show_failure,
                     on_wait=show_wait,

@@ -158,7 +158,9 @@ class Fetcher:
         if (relay := wanted.options.relay) is not None:
             fetched = relay.spent.added_to(fetched)
             relay.end()
-        seeding = self.seeds.serve(files, wanted) if wanted.seed and files is not None else None
+        is_live = wanted.follows and wanted.record is not None and wanted.record.is_live
+        seeds = wanted.seed and not is_live  # the follower serves that, and outlasts edits
+        seeding = self.seeds.serve(files, wanted) if seeds and files is not None else None
         self.sources.counters.found(already_there=fetched.already_there)
         fetched = replace(
             fetched, record=wanted.record, binding_age_s=found.age_s, tag_version=found.tag_version

@@ -13,6 +13,8 @@ Modules, in reading order
 * :mod:`catching_up` decides when a fetch is given up, and :mod:`superseded` asks for the facts.
   :mod:`lagging` has the rules for a slow follower, which agents obey too.
 * :mod:`replaced` is the destination that each version replaces.
+* :mod:`offer` decides whether a live version is served from there, and :mod:`serving` does so.
+  :mod:`unedited` knows which of its pieces are left.
 * :mod:`kept` records the version with which a restart begins.
 * :mod:`blocking` has :func:`follow`, which the command runs in its own thread.
 """

@@ -15,7 +15,7 @@ from peer.following.start import checked_for
 from peer.progress import Fetched, Progress
 from peer.tasks import Cancel
 from tracker_raft.client import TrackerClient
-from tracker_raft.errors import P2PError
+from tracker_raft.errors import Forbidden, P2PError
 from tracker_raft.protocol.commands import FileRecord
 
 
@@ -39,6 +39,7 @@ def follow(
     deadline_s: float | None = None,
     cancel: threading.Event | None = None,
     after: Fetched | None = None,
+    serve_live: bool = False,
 ) -> Generator[Fetched, None, None]:
     """Fetch ``name`` or ``name@tag`` to ``dest``, then each version that replaces it. Each version
     is yielded once it is complete. Ends when ``cancel`` is set. A name that is bound to an origin
@@ -55,6 +56,8 @@ def follow(
     ``stall_timeout_s`` is for each fetch, ``deadline_s`` for silence of all trackers. Without
     it, only the first start needs an answer (:mod:`peer.following.lasting`).
     ``after`` is the last version of an earlier run, which this run does not repeat.
+    ``serve_live`` serves the unedited files of a live version, where a fetch may serve. Unlike
+    ``seed``, it raises nothing, and does not change how a version is fetched.
 
     Raises :class:`BadRequest`, :class:`LocalError`, :class:`NotTrusted`, and
     :class:`~tracker_raft.errors.Unavailable` when no tracker answered for that long.
@@ -72,13 +75,31 @@ def follow(
             *callbacks,
             stall_timeout_s,
             deadline_s,
+            serve_live,
         )
         options = checked_for(peer, options)
         with closing(ReplacedInPlace(peer.fetcher, options)) as destination:
-            lasting = Lasting(peer, client, options, destination)
+            lasting = _Lasting(peer, client, options, destination)
             lasting.last = after
             with closing(lasting.versions(token or Cancel())) as versions:
                 for fetched in versions:
                     yield fetched
                     if cancel is not None and cancel.is_set():
                         return
+
+
+class _Lasting(Lasting):
+    """Also tells the destination what the trackers name, which decides whether it serves."""
+
+    _to: ReplacedInPlace
+
+    def versions(self, stop: Cancel) -> Generator[Fetched, None, None]:
+        try:
+            yield from super().versions(stop)
+        except Forbidden:
+            self._to.offer.named(None)
+            raise
+
+    def _waits(self, present: FileRecord | None) -> None:
+        self._to.offer.named(present)
+        super()._waits(present)

@@ -56,3 +56,4 @@ class FollowOptions:
     on_withdrawn: Callable[[str], object] | None = None
     stall_timeout_s: float | None = None
     deadline_s: float | None = None
+    serve_live: bool = False

@@ -12,6 +12,7 @@ from peer.files.leftovers import remove_leftovers
 from peer.files.mounts import KnownMount
 from peer.files.written import WrittenVersions, note_followed, record_directory
 from peer.following.kept import KeptFile, KeptVersion, key_of
+from peer.following.offer import Offer
 from peer.following.options import LOG, FollowOptions
 from peer.progress import Fetched
 from peer.tasks import Cancel
@@ -28,6 +29,7 @@ class ReplacedInPlace:
         self._place = place_for(options.dest, options.name, None, update=True)
         self._mount = KnownMount(self._place)
         self._last: Fetched | None = None
+        self.offer = Offer(fetcher, options)
         directory = record_directory(self._place)
         file = directory and directory / f"kept-{key_of(options.name)}"
         self.kept = KeptFile(file, options.name, fetcher.sources.host.cluster())
@@ -36,13 +38,18 @@ class ReplacedInPlace:
         def confirm() -> None:
             request.options.confirm()
             self._mount.check()
-            if self._last is not None:  # its seed would hash each file that the update links
-                self._last.close()
+            self.offer.serving.is_paused = True
+            if self._last is not None and not self.offer.has_copy:
+                self._last.close()  # its seed would hash each file that the update links
 
         # A fetch may wait long for a peer, both before it makes its partial and afterwards.
         checking = replace(request.options, on_manifest=lambda _: self._mount.check())
-        with self._mount.needed():
-            fetched = self._fetch(replace(request, options=replace(checking, confirm=confirm)))
+        try:
+            with self._mount.needed():
+                fetched = self._fetch(replace(request, options=replace(checking, confirm=confirm)))
+            self.offer.arrived(fetched, fetched.record, is_named=not request.offline)
+        finally:
+            self.offer.serving.is_paused = False
         self._last = fetched
         self.kept.write(fetched)
         for place in {self._place, fetched.path} - self._noted:
@@ -53,7 +60,9 @@ class ReplacedInPlace:
 
     def reopen(self, kept: KeptVersion, stop: Cancel) -> Fetched:
         request = FetchRequest(kept.record.content.hex(), DownloadOptions(), kept.path)
-        return self._fetch(replace(request, offline=True, known=kept.record, cancel=stop))
+        fetched = self._fetch(replace(request, offline=True, known=kept.record, cancel=stop))
+        self.offer.arrived(fetched, kept.record, is_named=False)
+        return fetched
 
     def _fetch(self, request: FetchRequest) -> Fetched:
         fetched = self._fetcher.fetch(replace(request, follows=True))
@@ -68,4 +77,5 @@ class ReplacedInPlace:
         return fetched
 
     def close(self) -> None:
+        self.offer.close()
         self._held.close()

@@ -360,7 +360,8 @@ class SharingService:
         *,
         later: bool = False,
     ) -> None:
-        """Serve and announce a complete content of any kind, by the rules of :meth:`serve`."""
+        """Serve and announce a content of any kind, by the rules of :meth:`serve`. It must be
+        complete, unless it loses pieces. For a part, this never waits for the trackers."""
         running = self.start()
         with self._holding:
             holds = self._holds.setdefault(content.id, {})
@@ -375,7 +376,9 @@ class SharingService:
         if running.lease is None or isinstance(content, MovingFiles):
             return
         try:
-            if later:
+            if isinstance(content, LosingFiles) and (later or not content.complete):
+                self.announce_again(content.id)
+            elif later:
                 running.lease.join_later(content.id)
             else:
                 running.lease.join(content.id, complete=True)
