@@ -7,13 +7,19 @@ Rules
 * A pattern without a ``/`` inside is compared with names at every depth (``*.bin``). Others are
   compared from the top of the tree (``train/*.bin``).
 * A pattern that matches a directory selects everything in it.
+* An accent may be part of its letter (NFC) or a character of its own (NFD, as Macs write it). A
+  pattern matches a path as both are written, and also with their accents composed. A pattern with
+  an accent in a class is only compared in the composed form, where that accent is one member.
 * A selection without any match is an error, so a typing error is not an empty download.
 """
 
 from __future__ import annotations
 
+import glob
 import re
 from collections.abc import Callable, Sequence
+from typing import NamedTuple
+from unicodedata import normalize
 
 from peer.content.manifest import FileEntry, Kind, Manifest, Symlink
 from peer.content.ranges import Ranges
@@ -23,6 +29,7 @@ from tracker_raft.support.structs import dataclass
 
 PATTERNS_MAX = 100
 SHOWN_MAX = 5
+_ACCENT_IN_CLASS = r"\[[^\]]*[^\x00-\x7f][^\]]*\]"
 
 
 class NothingSelected(BadRequest):
@@ -84,10 +91,11 @@ def select_files(
                 "the content is a single file; patterns select files of a directory"
             )
         include, exclude = split_patterns(patterns)
-        taken, left = compile_patterns(include or ["**"]), compile_patterns(exclude)
+        is_taken = compile_patterns(include or ["**"]).fullmatch
+        is_left = compile_patterns(exclude).fullmatch
 
         def wanted(path: str) -> bool:
-            return bool(taken.fullmatch(path)) and not left.fullmatch(path)
+            return bool(is_taken(path)) and not is_left(path)
 
         files = [i for i, entry in enumerate(manifest.files) if wanted(entry.path)]
         directories = [path for path in directories if wanted(path)]
@@ -111,12 +119,46 @@ def select_files(
     return FileSelection(files, directories, links, pieces, size, False)
 
 
-def compile_patterns(patterns: Sequence[str]) -> re.Pattern[str]:
-    """Compile glob patterns into one expression, for ``fullmatch`` with a path. Raises
-    :class:`BadRequest`."""
+class Patterns(NamedTuple):
+    """Compiled patterns."""
+
+    fullmatch: Callable[[str], object]
+    """The function whose result is true for a path that one of the patterns matches."""
+
+
+def compile_patterns(patterns: Sequence[str]) -> Patterns:
+    """Compile glob patterns. Raises :class:`BadRequest`."""
     if len(patterns) > PATTERNS_MAX:
         raise BadRequest(f"{len(patterns)} patterns, limit {PATTERNS_MAX}")
-    return re.compile("|".join(f"(?:{_translate(pattern)})" for pattern in patterns), re.DOTALL)
+    if all(one.isascii() and "?" not in one and "[" not in one for one in patterns):
+        return Patterns(_matcher(patterns))  # composing a path gives these no further match
+    composed = _matcher([normalize("NFC", one) for one in patterns])
+    written = _matcher([one for one in patterns if not re.search(_ACCENT_IN_CLASS, one)])
+
+    def fullmatch(path: str) -> object:
+        if path.isascii():
+            return composed(path)
+        return composed(normalize("NFC", path)) or written(path)
+
+    return Patterns(fullmatch)
+
+
+def pattern_for(path: str) -> str:
+    """Return the pattern that names the entry ``path`` of a tree."""
+    return f"/{glob.escape(path)}"
+
+
+def spelled_by(patterns: Sequence[str], paths: Sequence[str]) -> Sequence[str]:
+    """Of ``paths`` that differ only in the form of their accents, return those that the including
+    ``patterns`` match as they are written. Return any other ``paths`` unchanged."""
+    if len(paths) < 2 or len({normalize("NFC", path) for path in paths}) > 1:
+        return paths
+    return [*filter(_matcher(split_patterns(patterns)[0]), paths)] or paths
+
+
+def _matcher(patterns: Sequence[str]) -> Callable[[str], object]:
+    text = "|".join(f"(?:{_translate(pattern)})" for pattern in patterns)
+    return re.compile(text, re.DOTALL).fullmatch
 
 
 def _translate(pattern: str) -> str:

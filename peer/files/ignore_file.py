@@ -6,6 +6,8 @@ ignored files in ``data``. Patterns and paths therefore get a last segment that 
 
 Git compares bytes, and its classes never match a slash. So the library gets a plain letter for each
 byte of a name, and each class as the list of its letters.
+
+Unlike in Git, a pattern also matches if it does so with all accents composed (NFC).
 """
 
 from __future__ import annotations
@@ -15,6 +17,7 @@ import os
 import re
 from pathlib import Path
 from typing import Any, Final
+from unicodedata import normalize
 
 from pathspec import GitIgnoreSpec
 
@@ -42,21 +45,34 @@ class IgnoreFile:
     def __init__(self, place: str, inside: str) -> None:
         self._skipped = len(inside) + 1 if inside else 0
         patterns: list[Any] = []
+        composed: list[Any] = []
         for number, line in enumerate(_lines(_text(place)), 1):
             try:
-                patterns += GitIgnoreSpec.from_lines([_exact(line)]).patterns
+                patterns += (written := _compiled(line))
+                composed += written if line.isascii() else _compiled(normalize("NFC", line))
             except (ValueError, re.error):
                 raise BadRequest(
                     f"{place}, line {number}: cannot use the pattern {line!r}. Write '/' between "
                     f"names and around '**', and classes in ASCII, as in [0-9]; nothing was shared"
                 ) from None
         self._spec = GitIgnoreSpec(patterns)
+        self._composed = self._spec if composed == patterns else GitIgnoreSpec(composed)
 
     def ignores(self, path: str, is_directory: bool) -> bool | None:
         """Return whether the patterns ignore a path in the tree, or None if none of them matches
         it."""
-        below = _letters(os.fsencode(path[self._skipped :]))
-        return self._spec.check_file(below + (_DIRECTORY if is_directory else _OTHER)).include
+        below, end = os.fsencode(path[self._skipped :]), _DIRECTORY if is_directory else _OTHER
+        last = self._spec.check_file(_letters(below) + end)
+        if not below.isascii():
+            text = normalize("NFC", below.decode(errors="surrogateescape"))
+            other = self._composed.check_file(_letters(text.encode(errors="surrogateescape")) + end)
+            if other.index is not None and (last.index is None or other.index > last.index):
+                last = other
+        return last.include
+
+
+def _compiled(line: str) -> list[Any]:
+    return [*GitIgnoreSpec.from_lines([_exact(line)]).patterns]
 
 
 def _text(place: str) -> str:

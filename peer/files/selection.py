@@ -5,10 +5,9 @@ The patterns are those of :mod:`peer.content.file_filter`. ``exclude`` wins over
 
 from __future__ import annotations
 
-import re
 from collections.abc import Sequence
 
-from peer.content.file_filter import compile_patterns
+from peer.content.file_filter import Patterns, compile_patterns
 
 
 class Selection:
@@ -20,9 +19,9 @@ class Selection:
     ) -> None:
         self.include = (include,) if isinstance(include, str) else tuple(include)
         self.exclude = (exclude,) if isinstance(exclude, str) else tuple(exclude)
-        self._included = compile_patterns(self.include)
-        self._excluded = compile_patterns(self.exclude)
-        self._entered: dict[int, re.Pattern[str]] = {}
+        self._is_included = compile_patterns(self.include).fullmatch
+        self._is_excluded = compile_patterns(self.exclude).fullmatch
+        self._entered: dict[int, Patterns] = {}
 
     @property
     def has_patterns(self) -> bool:
@@ -30,13 +29,11 @@ class Selection:
 
     def takes(self, path: str) -> bool:
         """Return whether a file, a link or an empty directory is published."""
-        return not self._excluded.fullmatch(path) and (
-            not self.include or bool(self._included.fullmatch(path))
-        )
+        return not self._is_excluded(path) and (not self.include or bool(self._is_included(path)))
 
     def enters(self, directory: str) -> bool:
         """Return whether a directory can hold anything that is published."""
-        if self._excluded.fullmatch(directory):
+        if self._is_excluded(directory):
             return False
         depth = directory.count("/") + 1
         if depth not in self._entered:

@@ -16,7 +16,7 @@ from contextlib import closing
 from dataclasses import replace
 from typing import Final
 
-from peer.content.file_filter import select_files
+from peer.content.file_filter import select_files, spelled_by
 from peer.content.manifest import Kind, Manifest
 from peer.fetching.destinations import kind_of
 from peer.fetching.fetcher import Fetcher
@@ -131,7 +131,7 @@ def only_file(manifest: Manifest, request: FetchRequest) -> str:
     """Return the path of the one file that ``request`` selects, or raise :class:`BadRequest`."""
     patterns = request.options.include
     selected = select_files(manifest, patterns)
-    paths = [manifest.files[number].path for number in selected.files]
+    paths = spelled_by(patterns, [manifest.files[number].path for number in selected.files])
     if manifest.kind is Kind.FILE or (patterns and len(paths) == 1 and not selected.links):
         return paths[0]
     entries = [*paths, *(link.path for link in selected.links)]

@@ -72,5 +72,7 @@ def patterns_for(found: Sequence[FileEntry], old: Manifest) -> tuple[list[str], 
     """Return what a fetch of ``old`` includes and excludes, to get ``found`` and little else."""
     if len(found) <= PATTERNS_MAX:
         return [f"/{glob.escape(one.path)}" for one in found], []
-    largest = heapq.nlargest(PATTERNS_MAX, {*old.files} - {*found}, key=lambda one: one.size)
+    # A pattern with an accent could also leave out a found file that has its other form.
+    others = (one for one in {*old.files} - {*found} if one.path.isascii())
+    largest = heapq.nlargest(PATTERNS_MAX, others, key=lambda one: one.size)
     return [], [f"/{glob.escape(one.path)}" for one in largest]
