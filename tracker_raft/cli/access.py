@@ -202,7 +202,10 @@ def join(line: str, name: str | None, replace: bool) -> None:
             f"after a revocation, add --replace"
         )
     elif how is Joined.MOVED:
-        echo(f"already joined as {who}; saved the trackers' new addresses from the token")
+        echo(
+            f"already joined as {who}; saved the trackers' new addresses from the token. Running "
+            f"commands take them up, except those that were given addresses"
+        )
     elif how is Joined.RENEWED:
         echo(f"renewed the certificate of {who}; the token was not used")
     elif how is Joined.RETURNED:

@@ -277,7 +277,10 @@ def _cluster_in(data_dir: Path) -> Settings | None:
     else:
         return None
     identity = _given("identity") or (NO_IDENTITY if own is None else str(own.directory))
-    return settings_given().but(trackers=tuple(trackers), identity=identity)
+    are_saved = not _given("identity")  # the list of another identity may be another cluster's
+    return settings_given().but(
+        trackers=tuple(trackers), identity=identity, trackers_are_saved=are_saved
+    )
 
 
 def _joined_cluster(settings: Settings) -> Settings | None:
@@ -287,7 +290,8 @@ def _joined_cluster(settings: Settings) -> Settings | None:
         return None
     credentials = settings.credentials()
     listed = () if credentials is None else credentials.trackers()
-    return settings.but(trackers=tuple(map(str, listed))) if listed else None
+    saved = settings.but(trackers=tuple(map(str, listed)), trackers_are_saved=True)
+    return saved if listed else None
 
 
 def _addresses(source: str, text: str) -> tuple[str, ...]:

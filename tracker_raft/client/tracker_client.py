@@ -224,8 +224,9 @@ class TrackerClient(
 
     Args:
         trackers: A list of addresses, such as ``["10.0.0.1:7000"]``. One live tracker is enough.
-            None uses the settings. The client logs and ignores invalid addresses, unless all are
-            invalid. A :class:`Cluster` gives its addresses and its identity.
+            None uses the settings, or else the addresses that ``join`` or ``up`` has saved, also
+            those that it saves later. The client logs and ignores invalid addresses, unless all
+            are invalid. A :class:`Cluster` gives its addresses and its identity.
         identity: The directory with the credentials, or ``"none"`` to connect without them. None
             uses the settings. The client uses a :class:`Credentials` object with any trackers.
         settings: The :class:`Settings` that supply missing arguments. The default reads the
@@ -280,6 +281,7 @@ class TrackerClient(
         if isinstance(identity, str | os.PathLike):
             meant, identity = meant.but(identity=os.fspath(identity)), None
         given = addresses_among(trackers_meant(trackers, meant), _log.warning)
+        self._follows_saved = trackers is None and (meant.trackers_are_saved or not meant.trackers)
         self.identity = identity or meant.credentials_for(given)
         """The credentials of this client. None means that it connects without TLS."""
         tls = None if self.identity is None else TlsClient(self.identity)
@@ -296,15 +298,19 @@ class TrackerClient(
         if self.identity is not None:
             self._renewal = CertificateRenewal(self.identity, self._requester, self.config, clock)
             self.tickets = Tickets(self.identity.principal, clock)
-            self._requester.rotation.on_learned = SavedTrackers(self.identity, given).add
+            saved = SavedTrackers(self.identity, given)
+            self._requester.rotation.on_learned = saved.add
+            if self._follows_saved:
+                self._requester.newly_saved = saved.take_new
         self._watches = Watches(self._requester, self._renewal)
         if source is not trackers:
             self._selecting = selecting(source, self)
 
     @property
     def configured(self) -> tuple[Address, ...]:
-        """The trackers given when the client was made, without those learned later."""
-        return self._requester.configured
+        """The trackers given when the client was made, without those learned later. If they were
+        the saved ones, this changes when the client takes up newly saved addresses."""
+        return self._requester.rotation.given
 
     # -- files ------------------------------------------------------------------------------------
 
@@ -647,9 +653,8 @@ class TrackerClient(
     def __setstate__(self, state: dict[str, Any]) -> None:
         trackers, directory = state.pop("_trackers"), state.pop("_directory")
         identity = directory if directory == NO_IDENTITY else Credentials(Path(directory))
-        TrackerClient.__init__(
-            self, trackers, identity=identity, settings=Settings(), config=state["config"]
-        )
+        settings = Settings(tuple(trackers), trackers_are_saved=state.get("_follows_saved", False))
+        TrackerClient.__init__(self, identity=identity, settings=settings, config=state["config"])
         vars(self).update(state)
 
     def __repr__(self) -> str:

@@ -334,14 +334,24 @@ def _start_again(group: NodeGroup, until: float) -> NodeGroup:
         with _usable(group.data_dir):
             group.layout.save(group.data_dir)
     try:
+        if group.layout != before:
+            _tell_clients(group, group.layout)
         group.start_all(until)
     except BaseException:
         group.stop_all(0)
         if group.layout != before:  # a later start without --listen must not open the ports
             with suppress(OSError):
                 before.save(group.data_dir)
+            with suppress(OSError, LocalError):
+                _tell_clients(group, before)
         raise
     return group
+
+
+def _tell_clients(group: NodeGroup, layout: Layout) -> None:
+    """Save the addresses of ``layout`` where the operator's running clients look for them."""
+    if (operator := group.identity) is not None:
+        operator.keep_trackers(layout.endpoints)
 
 
 def _start_new(

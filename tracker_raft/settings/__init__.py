@@ -109,6 +109,9 @@ class Settings:
     """The switch commands and time limits for single names. They override the general ones."""
     commands_file: Path | None = dataclasses.field(default=None, compare=False)
     """The settings file that the switch commands come from. An agent checks who can write to it."""
+    trackers_are_saved: bool = dataclasses.field(default=False, compare=False)
+    """Whether ``trackers`` are those that ``join`` or ``up`` has saved, and not the user's choice.
+    A client then also takes up the addresses that those commands save later."""
 
     def __post_init__(self) -> None:
         given: object = self.trackers
@@ -138,6 +141,8 @@ class Settings:
         """A copy with the ``given`` values; None keeps the present one."""
         if given.get("bind") is not None:
             given["bind_is_shared"] = False
+        if given.get("trackers") is not None:
+            given.setdefault("trackers_are_saved", False)
         return dataclasses.replace(self, **{k: v for k, v in given.items() if v is not None})
 
     def credentials(self) -> Credentials | None:

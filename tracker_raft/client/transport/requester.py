@@ -153,12 +153,14 @@ class Requester:
         self._random = random
         self._clock = clock
         self._closed = Cancel()
-        self.configured = tuple(trackers)
         self._owner: Requester | None = None
         """The requester whose connections this one uses, if it is a sibling."""
         self.renew: Callable[[Deadline], bool] = lambda deadline: False
         """The callback that renews a certificate which trackers refuse. It returns whether there is
         a new one now, and raises :class:`Unavailable` if no tracker answers."""
+        self.newly_saved: Callable[[], Sequence[Address]] = tuple
+        """The callback that is asked after each failed dial. It returns the addresses that replace
+        the given ones, or none."""
         self.rotation = Rotation(trackers, config, random)
         self._start_afresh()
         self.seen = 0
@@ -485,6 +487,9 @@ class Requester:
                 self._pacing.dial_failed(at, str(lost), now_s, unreached=lost.unreached)
                 if lost.silent:
                     self._policy.note_missed_handshake(key.address, self._clock())
+            if moved := self.newly_saved():
+                log.info("the trackers have new addresses: %s", ", ".join(map(str, moved)))
+                self.rotation.replace_given(moved)
             self.has_reached |= lost.silent
             call.silences += lost.silent
             call.slow_dials += lost.silent and dialling.left_s() <= 0

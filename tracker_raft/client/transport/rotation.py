@@ -16,6 +16,7 @@ Rules
 * Endpoints of removed nodes are dropped. Those given by the user are kept and tried last.
 * Up to :data:`ENDPOINTS_MAX` endpoints are known. Those given by the user are never dropped;
   learned ones are replaced by newer ones.
+* When the given addresses are replaced, the former ones count as learned.
 """
 
 from __future__ import annotations
@@ -90,6 +91,24 @@ class Rotation:
         fresh = Rotation(self._given, self._config, self._random)
         fresh.on_hello, fresh.on_learned = self.on_hello, self.on_learned
         return fresh
+
+    @property
+    def given(self) -> tuple[Address, ...]:
+        """The endpoints that were given, in their order."""
+        return tuple(self._given)
+
+    def replace_given(self, addresses: Sequence[Address]) -> None:
+        """Take ``addresses`` as the given endpoints. Unless a tracker answers, the next attempt
+        goes to the first of them."""
+        with self._lock:
+            self._given = given = [*dict.fromkeys(addresses)][:ENDPOINTS_MAX]
+            ring = [self._find(one) or self._endpoint(one, given=True) for one in given]
+            ring += [one for one in self._ring if one.address not in given]
+            self._ring = ring[:ENDPOINTS_MAX]
+            for endpoint in self._ring:
+                endpoint.given = endpoint.address in given
+            if not self._answered or self._current not in self._ring:
+                self._current, self._answered = self._ring[0], False
 
     @property
     def in_use(self) -> Address | None:
