@@ -61,6 +61,8 @@ if TYPE_CHECKING:
     from peer.content.manifest import Manifest as Manifest
     from peer.content.manifest import Symlink as Link  # noqa: F401 deprecated
     from peer.content.manifest import Symlink as Symlink
+    from peer.fetching.folder_search import FoundFile as FoundFile
+    from peer.fetching.folder_search import FoundFiles as FoundFiles
     from peer.fetching.resolver import Resolved as Resolved
     from peer.files.partial import BeingFetched as BeingFetched
     from peer.fleet.api import push as push
@@ -92,6 +94,7 @@ else:
             "content.manifest": "FileEntry Kind Manifest Symlink",
             "transfer.download.downloader": "Cancelled Download NoSource",
             "following.follower": "Following",
+            "fetching.folder_search": "FoundFile FoundFiles",
             "fetching.resolver": "Resolved",
             "limits": "PeerLimits",
             "node": "Peer Settings",

@@ -104,6 +104,7 @@ class AsyncPeer(Wrapper[Peer]):
     follow = immediate(Peer.follow)
     open = opening(Peer.open, AsyncFile.around)
     list_files = awaitable(Peer.list_files)
+    find_files = awaitable(Peer.find_files)
     resolve = awaitable(Peer.resolve)
 
     @cached_property

@@ -78,6 +78,7 @@ from tracker_raft.support.system.late_imports import LATE_IMPORT
 from tracker_raft.support.system.this_machine import host_name
 
 if TYPE_CHECKING:
+    from peer.fetching.folder_search import FoundFiles
     from peer.reading.file_object import VersionFile
     from peer.reading.index import Index
     from peer.reading.opening import Opener
@@ -87,7 +88,7 @@ if TYPE_CHECKING:
 @grouped(
     {
         "Serving": "share_each wait_for_copies listen withdraw bytes_served",
-        "Versions and signatures": "resolve verify",
+        "Versions and signatures": "find_files resolve verify",
         "The peer itself": "close client id zone address http",
     },
     internal="settings scope trackers host sources fetcher serve unlisted add_pages own_store "
@@ -610,7 +611,8 @@ class Peer(FleetCalls, OriginCalls):
         )
         with cancellable(cancel, progress, self._closing) as (token, report):
             request = dataclasses.replace(request, cancel=token, progress=report)
-            fetched = self._fetcher.fetch(request)
+            with self._naming_folder(request, "fetch"):
+                fetched = self._fetcher.fetch(request)
             warn_of_bad_release(self._fetcher.sources.trackers, request, fetched)
             clear_left_partials(self._fetcher.sources.trackers, request, fetched)
         return fetched
@@ -763,7 +765,8 @@ class Peer(FleetCalls, OriginCalls):
             offline=self.is_offline(fresh, offline),
             moves_on=True,
         )
-        return self._open(request, path, on_close, on_demand)
+        with self._naming_folder(request, "open"):
+            return self._open(request, path, on_close, on_demand)
 
     def _open(
         self,
@@ -846,11 +849,45 @@ class Peer(FleetCalls, OriginCalls):
             ...         print(file.path, file.size)
         """
         request = self._request(name_or_id, signed_by, fresh, offline, deadline_s)
-        return self._fetcher.list_files(
-            dataclasses.replace(
-                request, stall_timeout_s=in_seconds(stall_timeout_s), cancel=interrupting()
-            )
+        request = dataclasses.replace(
+            request, stall_timeout_s=in_seconds(stall_timeout_s), cancel=interrupting()
         )
+        with self._naming_folder(request, "list_files"):
+            return self._fetcher.list_files(request)
+
+    @ends_at_close()
+    def find_files(
+        self, prefix: str = "", *, match: str | None = None, stall_timeout_s: Duration | None = None
+    ) -> FoundFiles:
+        """Search the paths inside the newest version of each published folder.
+
+        The call reads the manifests of several folders at once, from peers or the store. As in
+        a list of names, no signature is checked; :meth:`fetch` does that.
+
+        Args:
+            prefix: Search only folders whose names start with this text.
+            match: Take only paths that contain this text, ignoring case. With the wildcards ``*``,
+                ``?`` or ``[...]`` it must match the whole path, or its last segment. A pattern with
+                a ``/`` is also compared with ``NAME/PATH``. None takes all paths.
+            stall_timeout_s: Give a folder up after this time without progress. The default is 5
+                seconds.
+
+        Returns:
+            The :class:`FoundFiles`, which also name the folders that could not be read.
+
+        Raises:
+            BadRequest: An argument is invalid.
+            Unavailable: No tracker answered, or the cluster has no leader.
+
+        Example:
+            >>> with peer.Peer() as one:
+            ...     for file in one.find_files("team/", match="budget").files:
+            ...         print(file.record.name, file.path)
+        """
+        with LATE_IMPORT:
+            from peer.fetching.folder_search import search  # few programs search
+        records = [*self.trackers.files(prefix)]
+        return search(self.sources, records, match or "", in_seconds(stall_timeout_s))
 
     @ends_at_close()
     def resolve(

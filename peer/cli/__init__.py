@@ -1,7 +1,8 @@
 """The peer commands of ``p2p-cluster``.
 
 * :mod:`group`: lists all commands. :mod:`names`: ``ls``, ``peers`` and ``rm``.
-  :mod:`search`: ``ls --match``.
+  :mod:`search`: ``ls --match``. :mod:`inside`: ``ls --inside``. :mod:`path_hints`: the command for
+  a path inside a folder.
 * :mod:`share`. :mod:`transfer`: ``get`` and ``downloads``. :mod:`piping`: ``get -o -``.
   :mod:`follow`. :mod:`uninstalling`. :mod:`demo`.
 * :mod:`chaos`: runs a campaign of :mod:`tracker_raft.testing`, with the fleet's releases.

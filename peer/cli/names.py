@@ -5,7 +5,7 @@ from __future__ import annotations
 import shlex
 import sys
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from dataclasses import asdict, replace
 from typing import Any
 
@@ -17,7 +17,8 @@ from peer.fleet.cli.names import ReleaseColumn, placement_warnings, placements_o
 from peer.origins.cli import bound_names, origin_json, origin_row, unbound
 from tracker_raft.cli.common import check_no_path, emit_json, json_option, prefix_argument
 from tracker_raft.cli.selection import cluster_meant, trackers_option
-from tracker_raft.client import Placement, Rollout, TrackerClient
+from tracker_raft.cli.value_types import time_option
+from tracker_raft.client import OriginState, Placement, Rollout, TrackerClient
 from tracker_raft.client.unserved import CONTENTS_MAX, without_seeder
 from tracker_raft.errors import BadRequest, LocalError, NotFound
 from tracker_raft.fleet.client.shortfalls import Shortfall, shortfalls
@@ -29,7 +30,7 @@ from tracker_raft.protocol.commands import (
     split_reference,
     split_version,
 )
-from tracker_raft.support.output.printing import echo, print_table
+from tracker_raft.support.output.printing import echo, echo_lines, print_table
 from tracker_raft.support.output.units import size
 from tracker_raft.support.values import hex_digits
 
@@ -62,11 +63,17 @@ def _prefix_or_reference(ctx: click.Context, param: click.Parameter, value: str)
     --match searches the names, ignoring case. A plain word may be anywhere in a name. A pattern
     with *, ? or [...] must match the whole name, and * also matches '/'.
 
+    --inside also searches the paths inside folders. There, a pattern may match the whole path or
+    the file's own name. Peers must serve a folder's list of files. The command names each folder
+    that it could not read, and then exits with 1. With --json it prints one object, with the lists
+    'names', 'files' and 'unread'.
+
     \b
     Examples:
       p2p-cluster ls models/
       p2p-cluster ls --match report
       p2p-cluster ls team/ --match '*.pdf'
+      p2p-cluster ls --match budget --inside
       p2p-cluster ls models/a --versions
       p2p-cluster ls models/a@stable
     """,
@@ -79,6 +86,14 @@ def _prefix_or_reference(ctx: click.Context, param: click.Parameter, value: str)
     help="List only names that contain this word, or match this pattern: report, '*.pdf'.",
 )
 @click.option(
+    "--inside",
+    is_flag=True,
+    help="Also search the paths inside folders. Without --match, list them all.",
+)
+@time_option(
+    "--timeout", "With --inside, give a folder up after this long without progress. Default: 5s."
+)
+@click.option(
     "--versions",
     is_flag=True,
     help="List all stored versions, oldest first, with their releases, time, publisher and "
@@ -88,29 +103,86 @@ def _prefix_or_reference(ctx: click.Context, param: click.Parameter, value: str)
 @level_option
 @json_option
 def ls(
-    prefix: str, match: str, versions: bool, trackers: str | None, level: Level, as_json: bool
+    prefix: str,
+    match: str,
+    inside: bool,
+    timeout_s: float | None,
+    versions: bool,
+    trackers: str | None,
+    level: Level,
+    as_json: bool,
 ) -> None:
-    with TrackerClient(settings=cluster_meant(trackers)) as client:
+    asked, settings, search = prefix, cluster_meant(trackers), None
+    with TrackerClient(settings=settings) as client:
         if "@" in prefix:
-            records, bound = [client.lookup(prefix, level=level)], []
+            with _naming_folder(prefix, trackers):
+                records, bound = [client.lookup(prefix, level=level)], []
             prefix, versions = records[0].name, True
-            records = matching(records, match)
         else:
-            records, bound = (
-                [*client.files(prefix, match=match, level=level)],
-                matching(bound_names(client, prefix, level), match),
-            )
+            records = [*client.files(prefix, match="" if inside else match, level=level)]
+            bound = bound_names(client, prefix, level)
             if versions:
                 records = [one for file in records for one in _versions(client, file.name, level)]
+        if inside:
+            from peer.cli.inside import Inside  # a list of names needs no peer
+
+            search = Inside(
+                *(client, settings, records, bound),
+                match=match,
+                timeout_s=timeout_s,
+                is_exact=versions,
+            )
+        if inside or "@" in asked:
+            records = matching(records, match)
+        bound = matching(bound, match)
         copies = _Copies(client, prefix, records, level, each_version=versions)
         releases = ReleaseColumn(client.all_releases(prefix, level=level) if versions else {})
     if as_json:
         found = [{**one.to_dict(), **copies.json(one), **releases.json(one)} for one in records]
-        emit_json([*found, *map(origin_json, bound)])
-        return
-    if (prefix or match) and not records and not bound:
-        echo(nothing_found(prefix, match), err=True)
-        return
+        found += map(origin_json, bound)
+        emit_json(found if search is None else {"names": found, **search.json()})
+    elif search is not None and search.files:
+        if records or bound:
+            _print_names(records, bound, copies, releases, versions=versions)
+            echo()
+        search.print()
+    elif (prefix or match) and not records and not bound:
+        hint = "" if match else _path_hint(asked, trackers)
+        echo_lines(filter(None, [*nothing_found(asked, match, is_inside=inside), hint]), err=True)
+    else:
+        _print_names(records, bound, copies, releases, versions=versions)
+    if search is not None:
+        search.require_complete()
+
+
+def _path_hint(text: str, trackers: str | None) -> str:
+    """Return the command that gets ``text`` if that is a path in a folder, or else empty text."""
+    if "/" not in text.rstrip("/"):
+        return ""
+    from peer.cli.path_hints import hint_for  # only a name that was not found needs a peer
+
+    return hint_for(text, trackers)
+
+
+@contextmanager
+def _naming_folder(text: str, trackers: str | None) -> Iterator[None]:
+    """Let the error for the missing name ``text`` say if that is a path in a folder."""
+    try:
+        yield
+    except NotFound as error:
+        if hint := _path_hint(text, trackers):
+            error.lines = error.message, hint
+        raise
+
+
+def _print_names(
+    records: Sequence[FileRecord],
+    bound: Sequence[OriginState],
+    copies: _Copies,
+    releases: ReleaseColumn,
+    *,
+    versions: bool,
+) -> None:
     rows: list[tuple[str, ...]] = [
         (record.name, f"v{record.version}", size(record.size), record.content.hex()[:16])
         for record in records
@@ -231,7 +303,8 @@ def peers(name_or_id: str, trackers: str | None, level: Level, as_json: bool) ->
     with TrackerClient(settings=cluster_meant(trackers)) as client:
         try:
             content = parse_content_hex(name_or_id)
-            content = content or client.lookup(name_or_id, level=level).content
+            with _naming_folder(name_or_id, trackers):
+                content = content or client.lookup(name_or_id, level=level).content
         except NotFound:
             if (content := parse_content_hex(hex_digits(name_or_id) or "")) is None:
                 raise

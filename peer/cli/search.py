@@ -32,17 +32,30 @@ def matching(rows: list[_Row], match: str) -> list[_Row]:
     return [one for one in rows if any(map(pattern.matches, {one.name, repo_url(one.name)}))]
 
 
-def nothing_found(prefix: str, match: str) -> str:
-    """Say that no name was found, and suggest the search that the user may have meant."""
+def nothing_found(prefix: str, match: str, *, is_inside: bool = False) -> list[str]:
+    """Say that nothing was found, and suggest the searches that the user may have meant.
+    ``is_inside`` says that the paths inside folders were searched too."""
     if not match:
         said = f"no name starts with {prefix!a}"
         if not has_wildcard(prefix):
-            return said
+            return [said]
         search = command_line("ls", "--match", prefix)
-        return f"{said}. PREFIX takes no wildcards; to search: {search}"
+        return [f"{said}. PREFIX takes no wildcards; to search: {search}"]
     said = f"no name {f'that starts with {prefix!a} ' if prefix else ''}matches {match!r}"
+    if is_inside:
+        said += ", nor does a path in the folders that were read"
     wider = f"*{match.strip('*')}*"
-    if not has_wildcard(match) or wider == match:
-        return said
-    search = command_line("ls", *filter(None, [prefix]), "--match", wider)
-    return f"{said}. Wildcards must match the whole name; to search inside names: {search}"
+    if has_wildcard(match) and wider != match:
+        search = _search(prefix, wider, is_inside=is_inside)
+        said += f". Wildcards must match the whole name; to search inside names: {search}"
+    if is_inside:
+        return [said]
+    deeper = _search(prefix, match, is_inside=True)
+    return [said, f"to search the paths inside folders too: {deeper}"]
+
+
+def _search(prefix: str, match: str, *, is_inside: bool) -> str:
+    options = ["--match", match, *(["--inside"] if is_inside else [])]
+    if prefix.startswith("-"):
+        return command_line("ls", *options, "--", prefix)
+    return command_line("ls", *filter(None, [prefix]), *options)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import functools
+from collections.abc import Callable
 from dataclasses import asdict
 from typing import Any
 
@@ -37,7 +39,7 @@ from tracker_raft.cli.common import (
     json_option,
 )
 from tracker_raft.cli.selection import trackers_option
-from tracker_raft.errors import BadRequest
+from tracker_raft.errors import BadRequest, NotFound
 from tracker_raft.support.output.printing import echo, print_table
 from tracker_raft.support.output.units import duration, size
 from tracker_raft.support.system import outputs
@@ -47,6 +49,31 @@ from tracker_raft.support.system.user_dirs import user_state
 SEED_CURE = "To serve them again, repeat the command with --update, which drops your changes"
 
 # -- get ------------------------------------------------------------------------------------------
+
+
+def _explaining_paths(command: Callable[..., None]) -> Callable[..., None]:
+    """Check the argument of ``get``. If it is invalid or unknown because it is a folder with a path
+    behind it, let the error show the right command. That needs the other options."""
+
+    @functools.wraps(command)
+    def run(**given: Any) -> None:
+        error: NotFound | click.UsageError
+        try:
+            check_name_or_id(given["name_or_id"])
+        except BadRequest as invalid:
+            error = click.BadParameter(str(invalid), param_hint="'NAME|ID'")
+        else:
+            try:
+                return command(**given)
+            except NotFound as missing:
+                error = missing
+        if "/" in given["name_or_id"] and "://" not in given["name_or_id"]:
+            from peer.cli.path_hints import explain_get  # only this error needs it
+
+            explain_get(error, given)
+        raise error
+
+    return run
 
 
 @click.command(
@@ -67,7 +94,7 @@ SEED_CURE = "To serve them again, repeat the command with --update, which drops 
       p2p-cluster get data/set --include /README -o -
     """,
 )
-@click.argument("name_or_id", metavar="NAME|ID", callback=checked(check_name_or_id))
+@click.argument("name_or_id", metavar="NAME|ID", callback=checked())
 @output_option(streams=True)
 @click.option(
     "--update",
@@ -110,6 +137,7 @@ SEED_CURE = "To serve them again, repeat the command with --update, which drops 
 @peer_options
 @trackers_option
 @json_option
+@_explaining_paths
 def get(
     name_or_id: str,
     output: str | None,

@@ -37,6 +37,8 @@ Modules, in reading order
   :mod:`work` ends the calls of a peer that closes.
 * :mod:`calls` has what all methods of a peer share: it builds their requests, and lets a close
   end them.
+* :mod:`inner_paths` explains a missing name that is a folder with a path behind it.
+  :mod:`folder_search` searches the paths inside folders.
 
 :mod:`peer.reading` replaces steps 2 to 5 for a caller that reads one file, and keeps none.
 """

@@ -7,16 +7,19 @@ of :class:`PeerCalls`.
 from __future__ import annotations
 
 import functools
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from typing import Any, Final, TypeVar, cast
 
 from peer.fetching.fetcher import Fetcher
+from peer.files.missing import NoSuchVersion
 from peer.tasks import Cancel
 from peer.transfer.download.downloader import DownloadOptions
 from peer.transfer.download.request import FetchRequest, until
 from peer.transfer.protocol.replies import asked_text
 from tracker_raft.client.references import Reference, reference_of
 from tracker_raft.support.arguments import Duration
+from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 _Method = TypeVar("_Method", bound=Callable[..., Any])
 
@@ -67,6 +70,18 @@ class PeerCalls:
             offline=self.is_offline(fresh, offline),
             moves_on=True,
         )
+
+    @contextmanager
+    def _naming_folder(self, request: FetchRequest, method: str) -> Iterator[None]:
+        """Let the error for a missing name say if that is a folder with a path behind it."""
+        try:
+            yield
+        except NoSuchVersion as error:
+            if "/" in request.name and not (request.offline or request.stopped()):
+                with LATE_IMPORT:
+                    from peer.fetching.inner_paths import add_advice
+                add_advice(error, self._fetcher.sources.trackers, request, method)
+            raise
 
     @property
     def _closing(self) -> Cancel:

@@ -41,6 +41,7 @@ def test_a_pattern_combines_with_a_prefix_versions_and_origins(ls):
     ("words", "status", "said"),
     [
         (["--match", "plan"], 0, "no name matches 'plan'\n"),
+        (["--match", "plan"], 0, "folders too: p2p-cluster ls --match plan --inside --trackers"),
         (["old/", "--match", "*s*"], 0, "no name that starts with 'old/' matches '*s*'\n"),
         (["--match", "rep*"], 0, "inside names: p2p-cluster ls --match '*rep*' --trackers"),
         (["*report*"], 0, "to search: p2p-cluster ls --match '*report*' --trackers"),
