@@ -45,24 +45,22 @@ def test_shares_and_subscribers_go_on_at_the_new_address(own_machine):
         owner.share(file, "notes")
         versions = iter(following := colleague.follow("notes", copy))
         next(versions)
-    with owner, colleague, program, explicit, optioned, following:
-        with Cluster.up(1, data_dir=data, listen="127.0.0.2") as cluster:
-            tracker_raft.join(invitation(cluster))
-            (newer := own_machine / "newer").write_text("two")
-            owner.share(newer, "notes", replace=True)
-            next(versions)
-            assert bytes_at(copy) == b"two"
-            with pickle.loads(pickled) as restored:  # noqa: S301
-                for client in (program, restored):
-                    assert client.lookup("notes", deadline_s=LIMIT_S).version == 2
-                    assert client.configured[0].host == "127.0.0.2"
-            wait_until(lambda: program.peers("notes@v1").peers, "the first version is announced")
-            for client in (explicit, optioned):
-                with pytest.raises(Unavailable):
-                    client.lookup("notes", deadline_s=0.3)
-                assert hosts(client) == {"127.0.0.1"}
-            owner.close()
-            colleague.close()
+    moved = Cluster.up(1, data_dir=data, listen="127.0.0.2")
+    with moved as cluster, owner, colleague, program, explicit, optioned, following:
+        tracker_raft.join(invitation(cluster))
+        (newer := own_machine / "newer").write_text("two")
+        owner.share(newer, "notes", replace=True)
+        next(versions)
+        assert bytes_at(copy) == b"two"
+        with pickle.loads(pickled) as restored:  # noqa: S301
+            for client in (program, restored):
+                assert client.lookup("notes", deadline_s=LIMIT_S).version == 2
+                assert client.configured[0].host == "127.0.0.2"
+        wait_until(lambda: program.peers("notes@v1").peers, "the first version is announced")
+        for client in (explicit, optioned):
+            with pytest.raises(Unavailable):
+                client.lookup("notes", deadline_s=0.3)
+            assert hosts(client) == {"127.0.0.1"}
 
 
 def test_the_list_of_another_cluster_is_neither_taken_up_nor_changed(own_machine):
