@@ -17,7 +17,7 @@ from tracker_raft.origins.protocol.operations import READERS
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.commands import check_name, content_bytes
 from tracker_raft.protocol.fields import CONTENT_ID_BYTES
-from tracker_raft.protocol.meta import NO_META, Meta, checked_meta, meta_text
+from tracker_raft.protocol.meta import NO_META, Meta, checked_meta, given_meta, meta_text
 from tracker_raft.support.arguments import (
     Duration,
     Rate,
@@ -154,7 +154,7 @@ class OriginCalls:
         """
         sha256 = digest_of(sha256) if isinstance(sha256, str) else sha256
         digest = b"" if sha256 is None else content_bytes(sha256)
-        text = meta_text(checked_meta(meta))
+        text = meta_text(given_meta(meta))
         operation = commands.BindOrigin(name, url, digest, readers, in_bytes_s(bytes_s), text)
         commands.parse(operation.to_wire())  # credentials are not even sent
         if text:

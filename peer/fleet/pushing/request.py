@@ -24,7 +24,7 @@ from tracker_raft.protocol.commands import (
     split_reference,
 )
 from tracker_raft.protocol.fields import VERSION_MAX
-from tracker_raft.protocol.meta import Meta, checked_meta
+from tracker_raft.protocol.meta import Meta, given_meta
 from tracker_raft.support.as_json import AsJson
 from tracker_raft.support.structs import dataclass
 from tracker_raft.support.values import labels_of
@@ -158,7 +158,7 @@ class PushRequest:
             raise BadRequest(
                 "--undo-on-failure needs --wait (wait=True), because only a wait sees the failure"
             )
-        object.__setattr__(self, "meta", checked_meta(self.meta))
+        object.__setattr__(self, "meta", given_meta(self.meta))
         if "@" not in self.name:
             check_new_name(self.name)
         elif not isinstance((parts := split_reference(self.name))[1], int):

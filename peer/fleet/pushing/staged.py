@@ -135,6 +135,19 @@ class Transaction:
             self._check_expected(file)
         if self._staged is None:  # else only the poll has failed
             self._stage(now_s, anew=self._request.anew)
+        if self._staged is not None and self._staged.file.is_live and not terms.existing:
+            self._succeed_live_version(self._staged, now_s)
+
+    def _succeed_live_version(self, staged: Staged, now_s: float) -> None:
+        """The trackers take the newest version for this push's, since it has the same files. But
+        a live share has marked it, so its files would arrive one by one."""
+        self._end_lease(staged)
+        live = staged.file
+        sizes = {key: self._wish[key] for key in ("size", "manifest_bytes", "piece_bytes")}
+        plain = self._client.publish(live.name, content=live.content, replace=True, **sizes).file
+        if (self._expects, self._expected) == (live.name, live.version):
+            self._expected = plain.version
+        self._stage(now_s, anew=True)
 
     def _check_expected(self, file: NewFile) -> None:
         """Fail before anything is sent, unless this repeats a push that has succeeded."""

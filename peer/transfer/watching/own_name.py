@@ -16,12 +16,12 @@ from peer.files.shared_files import Content
 from peer.transfer.announce.publishing import move_tag
 from peer.transfer.watching.records import Recorder
 from tracker_raft.client import TrackerClient
-from tracker_raft.client.calls.publishing import publish_after
+from tracker_raft.client.calls.publishing import publish_after, with_other_mark
 from tracker_raft.client.features import META_FEATURE, supports
 from tracker_raft.errors import Busy, Conflict, NotFound, Unavailable, Unsupported
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.commands import FileRecord, check_tag
-from tracker_raft.protocol.meta import meta_text
+from tracker_raft.protocol.meta import LIVE_KEY, meta_text
 
 STAGED_MAX: Final = 32
 """How many of the last unpublished numbers of a name are checked for a running push."""
@@ -124,6 +124,11 @@ class OwnName:
             require_free(client, name)  # hashing may have taken long
             after = newest.version
         operation = _publishing(name, content, text, replace=replace or bool(after))
+        if newest is not None and (marked := with_other_mark(client, operation, newest)):
+            operation, after = marked, newest.version
+        elif newest and newest.is_live and newest.content == content.id and [*meta] == [LIVE_KEY]:
+            # As for other shares, no metadata of the user's matches any.
+            operation = _publishing(name, content, meta_text(newest.meta), replace=False)
         recorder.sending(content.id)
         try:
             record = publish_after(client, operation, after).file

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from typing import Any
 
 from tracker_raft.client.decoding import read_reply
@@ -11,13 +12,22 @@ from tracker_raft.client.features import META_FEATURE, supports
 from tracker_raft.client.results import Published
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Deadline
+from tracker_raft.errors import Conflict, P2PError, Unavailable
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.commands import (
     FileRecord,
     NewFile,
     content_bytes,
 )
-from tracker_raft.protocol.meta import Meta, checked_meta, meta_text, meta_unsupported
+from tracker_raft.protocol.meta import (
+    LIVE_KEY,
+    Meta,
+    checked_meta,
+    given_meta,
+    meta_of_text,
+    meta_text,
+    meta_unsupported,
+)
 from tracker_raft.support import deprecated
 from tracker_raft.support.arguments import (
     Duration,
@@ -32,6 +42,8 @@ class PublishingCalls:
     call: Callable[..., Reply]
     _deadline: Callable[..., Deadline]
     _write: Callable[..., Reply]
+    lookup: Callable[..., FileRecord]
+    identity: Any
     _keeps_meta = False
     """Whether the cluster has confirmed that it stores metadata. That stays true, because its
     version never falls."""
@@ -101,11 +113,24 @@ class PublishingCalls:
         if owner or group:
             deprecated.warn("publish(owner=, group=)", "a namespace")
         fields = content_bytes(content), size, manifest_bytes, piece_bytes, owner, group, replace
-        text = "" if meta is None else meta_text(checked_meta(meta))
+        text = "" if meta is None else meta_text(given_meta(meta))
         operation = commands.Publish(name, *fields, meta=text)
         if text:
             deadline_s = self._rest_after_check(meta, deadline_s)
-        return self._publish(operation, deadline_s)
+        try:
+            published = self._publish(operation, deadline_s)
+        except Conflict as error:
+            again = None
+            if text and not replace and not isinstance(error, Unavailable):
+                with suppress(P2PError):
+                    again = with_other_mark(
+                        self, operation, self.lookup(name, deadline_s=deadline_s)
+                    )
+            if again is None:
+                raise
+            return self._publish(again, deadline_s)
+        again = with_other_mark(self, operation, published.file)
+        return published if again is None else self._publish(again, deadline_s)
 
     def _rest_after_check(self, meta: Meta | None, deadline_s: Duration | None) -> float:
         deadline = self._deadline(deadline_s)
@@ -134,7 +159,7 @@ class PublishingCalls:
         The records in the result have no signature. Those of unchanged files say only what was
         given; :meth:`lookup` has their time, publisher and metadata.
         """
-        given = checked_meta(meta)
+        given = given_meta(meta)
         operation = commands.PublishMany.of(files, meta_text(given))
         if given:
             deadline_s = self._rest_after_check(meta, deadline_s)
@@ -160,6 +185,24 @@ def _record_of(file: NewFile, version: object, meta: Meta, about: dict[str, Any]
         key: about[key] for key in ("published_ms", "publisher") if key in about
     }
     return FileRecord.from_wire({**file._asdict(), "version": version, "meta": meta, **said})
+
+
+def with_other_mark(
+    client: PublishingCalls, operation: commands.Publish, newest: FileRecord
+) -> commands.Publish | None:
+    """Return the write that adds or removes the mark of a live share, if ``operation`` differs from
+    ``newest`` in nothing else. It needs no ``replace``, unless that is another person's version."""
+    if newest.is_live == (LIVE_KEY in meta_of_text(operation.meta)):
+        return None
+    own = given_meta(meta_of_text(operation.meta))
+    if newest.content != operation.content or (own and own != given_meta(newest.meta)):
+        return None
+    user = client.identity.principal.name if client.identity else ""
+    if not operation.replace and newest.publisher not in ("", user):
+        return None
+    return dataclasses.replace(
+        operation, replace=True, clear_meta=True, expected_newest=newest.version
+    )
 
 
 def publish_after(client: PublishingCalls, operation: commands.Publish, newest: int) -> Published:

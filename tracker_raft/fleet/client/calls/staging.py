@@ -25,7 +25,7 @@ from tracker_raft.protocol.commands import (
     check_int,
     content_bytes,
 )
-from tracker_raft.protocol.meta import NO_META, Meta, checked_meta, meta_text
+from tracker_raft.protocol.meta import NO_META, Meta, given_meta, meta_text
 from tracker_raft.protocol.signatures import STAGED_AT_MS
 from tracker_raft.support.arguments import (
     Duration,
@@ -161,7 +161,7 @@ class StagingCalls:
         numbers, lease_ms = (size, manifest_bytes, piece_bytes), milliseconds("lease_s", lease_s)
         wish = _tags(tags), copies, _selector(on), apart, or_fewer, anew, began
         fields = (name, content_bytes(content), push, *numbers, *wish, lease_ms)
-        given = checked_meta(meta)
+        given = given_meta(meta)
         plain = commands.Stage(
             *fields,
             meta=meta_text(given),
