@@ -17,7 +17,7 @@ from __future__ import annotations
 
 import glob
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import NamedTuple
 from unicodedata import normalize
 
@@ -154,6 +154,16 @@ def spelled_by(patterns: Sequence[str], paths: Sequence[str]) -> Sequence[str]:
     if len(paths) < 2 or len({normalize("NFC", path) for path in paths}) > 1:
         return paths
     return [*filter(_matcher(split_patterns(patterns)[0]), paths)] or paths
+
+
+def unmeant_twins(patterns: Sequence[str], paths: Iterable[str]) -> set[str]:
+    """Return those of ``paths`` that differ only in the form of their accents from one that
+    ``patterns`` spell, and that they do not spell themselves."""
+    twins: dict[str, list[str]] = {}
+    for path in paths:
+        if not path.isascii():
+            twins.setdefault(normalize("NFC", path), []).append(path)
+    return {one for all_ in twins.values() for one in {*all_} - {*spelled_by(patterns, all_)}}
 
 
 def _matcher(patterns: Sequence[str]) -> Callable[[str], object]:

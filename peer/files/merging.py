@@ -6,6 +6,8 @@ Rules
 * A matching entry is replaced in one step, a directory with everything in it. One that the new
   version lacks is removed last. The update as a whole is not atomic; repeating it completes it.
 * A directory that has only matching entries is replaced as a whole, in one step.
+* Of two entries that differ only in the form of an accent, a pattern that spells one of them
+  removes only that one.
 * Links are not followed. If an entry that must stay is in the way, nothing is changed.
 """
 
@@ -16,8 +18,9 @@ import os
 from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple
+from unicodedata import normalize
 
-from peer.content.file_filter import split_patterns
+from peer.content.file_filter import split_patterns, unmeant_twins
 from peer.files import failpoints
 from peer.files.deletions import announce, deleted_by
 from peer.files.destination import exists, is_directory, is_partial
@@ -57,7 +60,7 @@ def deliver(
         return give_name(part, destination, update=update, by_file=by_file)
     selection = Selection(*split_patterns(include))
     if steps is None and include:
-        old, has_others = _survey(destination, selection)
+        old, has_others = _survey(destination, selection, part)
         steps = Steps(_arrivals(part, destination, selection), old) if has_others else None
     if steps is None or steps.new == [""]:
         return _replace_whole(part, destination, by_file)
@@ -86,7 +89,7 @@ def selected_entries(
     """Return the entries that an update with ``include`` replaces, adds or removes, each in one
     step. None means the whole directory. Without ``part``, the added ones are left out."""
     selection = Selection(*split_patterns(include))
-    old, has_others = _survey(destination, selection)
+    old, has_others = _survey(destination, selection, part)
     if not has_others:
         return None
     return old if part is None else old.union(_arrivals(part, destination, selection))
@@ -129,7 +132,7 @@ def _takes_whole(selection: Selection, destination: Path, path: str) -> bool:
     return selection.takes(path) and not (selection.exclude and is_directory(destination / path))
 
 
-def _survey(destination: Path, selection: Selection) -> tuple[set[str], bool]:
+def _survey(destination: Path, selection: Selection, part: Path | None) -> tuple[set[str], bool]:
     """Return the topmost matching paths in ``destination``, and whether it has anything else."""
     matching: set[str] = set()
     has_others, pending = False, [""]
@@ -149,7 +152,16 @@ def _survey(destination: Path, selection: Selection) -> tuple[set[str], bool]:
                 pending.append(f"{path}/")
             else:
                 has_others = True
+    if twins := matching & unmeant_twins(selection.include, _with_twins(matching, part)):
+        return matching - twins, True
     return matching, has_others or not matching
+
+
+def _with_twins(paths: set[str], part: Path | None) -> set[str]:
+    """Return ``paths``, and their other Unicode forms that ``part`` has."""
+    accented = [path for path in paths if not path.isascii()]
+    forms = (normalize(form, path) for path in accented for form in ("NFC", "NFD"))
+    return paths.union(one for one in forms if part is not None and exists(part / one))
 
 
 def _arrivals(part: Path, destination: Path, selection: Selection) -> list[str]:

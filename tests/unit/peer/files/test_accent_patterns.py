@@ -87,3 +87,17 @@ def test_an_update_deletes_only_what_matches_and_names_it(tmp_path, caplog, type
     assert listed(copy, Selection()) == {"été/a.csv", "été/mine.txt", "ete/mine.csv"}
     assert (copy / normalize(stored, "été/a.csv")).read_text() == "new"
     assert "deleted 1 file" in caplog.text and "old.csv" in caplog.text
+
+
+@pytest.mark.parametrize("has_both", [False, True])
+@pytest.mark.parametrize(("typed", "other"), [FORMS, FORMS[::-1]])
+def test_an_update_keeps_the_twin_of_the_file_that_it_spells(tmp_path, typed, other, has_both):
+    part, copy = tmp_path / "part", tmp_path / "copy"
+    write(part, ["é.txt"], typed, "new")
+    write(copy, ["é.txt"], other, "mine")
+    if (copy / normalize(typed, "é.txt")).exists():
+        pytest.skip("this volume has no twins")
+    write(copy, ["é.txt"] if has_both else [], typed, "old")
+    deliver(part, copy, [normalize(typed, "é.txt")], update=True, durable=False)
+    found = [(copy / normalize(form, "é.txt")).read_text() for form in (typed, other)]
+    assert found == ["new", "mine"]
