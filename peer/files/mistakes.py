@@ -9,6 +9,7 @@ import shlex
 from collections.abc import Iterator, Sequence
 from pathlib import Path, PurePosixPath
 from typing import Final
+from unicodedata import normalize
 
 IGNORE_FILE: Final = ".p2pignore"
 GIT: Final = ".git"
@@ -48,9 +49,15 @@ def patterns_from_outside(top: str, patterns: Sequence[str]) -> Iterator[str]:
     """Yield a warning for each pattern that is a path from the working directory, as a shell
     completes it, instead of from ``top``."""
     for pattern in patterns:
-        if "/" not in pattern.rstrip("/") or not os.path.lexists(pattern):
+        if "/" not in pattern.rstrip("/") or not _exists(pattern):
             continue
         place = Path(os.path.abspath(pattern))  # noqa: PTH100 links stay as they are
-        if Path(top) in place.parents and not os.path.lexists(f"{top}/{pattern}"):
+        if Path(top) in place.parents and not _exists(pattern, below=f"{top}/"):
             meant = shlex.quote(f"/{place.relative_to(top)}")
             yield f"{pattern!r} matches nothing: patterns begin inside {top}. Write {meant}"
+
+
+def _exists(path: str, below: str = "") -> bool:
+    """Return whether ``path`` exists as it is written, or with its accents in either form."""
+    forms = {path, normalize("NFC", path), normalize("NFD", path)}
+    return any(os.path.lexists(below + one) for one in forms)

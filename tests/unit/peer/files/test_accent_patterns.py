@@ -9,6 +9,7 @@ import pytest
 from peer.content.file_filter import compile_patterns, spelled_by
 from peer.files.listing import walk
 from peer.files.merging import deliver
+from peer.files.mistakes import patterns_from_outside
 from peer.files.selection import Selection
 
 FORMS = "NFC", "NFD"
@@ -101,3 +102,11 @@ def test_an_update_keeps_the_twin_of_the_file_that_it_spells(tmp_path, typed, ot
     deliver(part, copy, [normalize(typed, "é.txt")], update=True, durable=False)
     found = [(copy / normalize(form, "é.txt")).read_text() for form in (typed, other)]
     assert found == ["new", "mine"]
+
+
+@each_pair
+def test_a_path_from_outside_gets_its_warning_in_both_forms(tmp_path, monkeypatch, typed, stored):
+    monkeypatch.chdir(tmp_path)
+    write(tmp_path, ["docs/é.txt"], stored)
+    (said,) = patterns_from_outside(str(tmp_path / "docs"), [normalize(typed, "docs/é.txt")])
+    assert "matches nothing" in said
