@@ -124,6 +124,10 @@ def follow(
         def show_wait(here: FileRecord | None) -> None:
             if here is None and not as_json:
                 echo(f"{name} is not published; waiting for it", err=True)
+                from peer.cli.path_hints import hint_for  # most names are published
+
+                if hint := hint_for(name, trackers):
+                    echo(f"only a whole folder can be followed. {hint}", err=True)
             elif here is not None and not as_json:
                 echo(f"{here.versioned} is here; waiting for the next version", err=True)
 
