@@ -76,6 +76,8 @@ class Parts:
         if client is None:
             trackers._selecting = options_for(trackers)
         location = TrackerLocation(trackers.configured, lambda: trackers.endpoints)
+        if client is None:
+            trackers._requester.on_moved = location.move_to
         try:
             tls = _identity_of(trackers, settings.pieces)
             self.id = _own_id(peer_id, tls)

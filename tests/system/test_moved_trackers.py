@@ -52,6 +52,7 @@ def test_shares_and_subscribers_go_on_at_the_new_address(own_machine):
         owner.share(newer, "notes", replace=True)
         next(versions)
         assert bytes_at(copy) == b"two"
+        assert owner.sources.location.names()[0] == "127.0.0.2"
         with pickle.loads(pickled) as restored:  # noqa: S301
             for client in (program, restored):
                 assert client.lookup("notes", deadline_s=LIMIT_S).version == 2

@@ -33,6 +33,10 @@ class TrackerLocation:
         self._resolved: dict[Address, tuple[float, list[str]]] = {}
         """A cache of resolved tracker names: when each entry expires, and its IP addresses."""
 
+    def move_to(self, trackers: Sequence[Address]) -> None:
+        """Take ``trackers`` as the configured ones from now on."""
+        self._trackers, self._some_here = trackers, None
+
     def any_local(self) -> bool:
         """Return whether a configured tracker is on this machine. The first answer is cached."""
         if self._some_here is None:

@@ -161,6 +161,8 @@ class Requester:
         self.newly_saved: Callable[[], Sequence[Address]] = tuple
         """The callback that is asked after each failed dial. It returns the addresses that replace
         the given ones, or none."""
+        self.on_moved: Callable[[Sequence[Address]], None] = lambda addresses: None
+        """The callback that gets those addresses."""
         self.rotation = Rotation(trackers, config, random)
         self._start_afresh()
         self.seen = 0
@@ -490,6 +492,7 @@ class Requester:
             if moved := self.newly_saved():
                 log.info("the trackers have new addresses: %s", ", ".join(map(str, moved)))
                 self.rotation.replace_given(moved)
+                self.on_moved(moved)
             self.has_reached |= lost.silent
             call.silences += lost.silent
             call.slow_dials += lost.silent and dialling.left_s() <= 0
