@@ -22,7 +22,7 @@ from peer.content.manifest import LIMITS, FileEntry, Kind, Manifest
 from peer.content.pieces import HASH_BYTES
 from peer.fetching.resolver import Resolver
 from peer.fetching.sources import Sources
-from peer.files.destination import INTO, Occupied, asked_name, check_kind, place_for
+from peer.files.destination import INTO, Occupied, asked_name, behind_symlink, check_kind, place_for
 from peer.files.hash_cache import CONTENT_BYTES_MIN
 from peer.files.local_copy import LocalCopy
 from peer.transfer.download.request import FetchRequest, Resolved, ResolvedRequest
@@ -54,12 +54,13 @@ class Destinations:
         if may_ask and needs_name(request):
             record = self._resolver.record_of(request, content)
         place = place_for(request.dest, request.name, record, update=request.options.update)
-        wanted = request.resolved(content, record, place)
-        if not self.meets_folder(request, place) or not self._goes_inside(wanted):
+        is_named = not needs_name(request) or asked_name(request.name) is not None
+        wanted = request.resolved(content, record, behind_symlink(place) if is_named else place)
+        if not self.meets_folder(request, wanted.destination) or not self._goes_inside(wanted):
             return wanted
         if may_ask and record is None:
             wanted = replace(wanted, record=self._resolver.record_of(request, content))
-        return into_folder(wanted)
+        return into_folder(replace(wanted, destination=place))
 
     def meets_folder(self, request: FetchRequest, place: Path) -> bool:
         """Whether ``place`` is a directory, and not one that a follower has written."""
@@ -170,7 +171,9 @@ def borrows_name(request: ResolvedRequest) -> bool:
     """Return whether the trackers, and not the caller, have named the destination."""
     if asked_name(request.name) is not None:
         return False
-    return request.dest is None or request.destination != Path(os.path.abspath(request.dest))  # noqa: PTH100
+    if request.dest is None:
+        return True
+    return request.destination != behind_symlink(Path(os.path.abspath(request.dest)))  # noqa: PTH100
 
 
 def place_of_file(request: FetchRequest, folder: Path, record: FileRecord | None) -> Path:

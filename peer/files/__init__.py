@@ -18,6 +18,7 @@ These modules fetch:
 
 1. :mod:`.store` verifies and writes pieces into the :mod:`.partial`, after :mod:`.destination` has
    checked the path. :mod:`.writeback` sends them to the disk early, to shorten the last sync.
+   :mod:`.linked_folders` finds the folder behind a destination that is a symlink.
    :mod:`.leftovers` keeps the partials of earlier fetches out of the way, and :mod:`.locking`
    keeps running ones apart. :mod:`.volume` learns what the destination's volume can do, and
    :mod:`.staging` serves one that cannot write in place.

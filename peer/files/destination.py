@@ -10,6 +10,7 @@ Rules
   new one.
 * An empty directory is a valid destination. It stays, and the entries move into it.
 * Only files and directories are replaced, never a device, a pipe, a socket or a link.
+* A symlink that the user has named stands for its folder (:mod:`peer.files.linked_folders`).
 * A directory that is a mount point cannot be renamed, so its entries are replaced one by one, and
   the partial is inside it. A directory that cannot be renamed for another reason, such as one from
   the lower layer of an overlay, is removed when the new one is complete. These two replacements are
@@ -37,6 +38,7 @@ from peer.files.mounts import is_mount_point, keeps_modes, keeps_names, mount_be
 from peer.files.volume import ignores_case, takes_files
 from tracker_raft.errors import BadRequest, LocalError
 from tracker_raft.protocol.commands import FileRecord, parse_content_hex, split_reference
+from tracker_raft.support.system.late_imports import LATE_IMPORT
 from tracker_raft.support.system.streams import UTF8_HINT, names_are_utf8
 
 PART_NAME_BYTES_MAX = 200
@@ -156,6 +158,30 @@ def place_for(
     return place
 
 
+def behind_symlink(place: Path) -> Path:
+    """Return the folder that a directory's fetch fills if the user has named the symlink ``place``.
+    Anything else is returned as it is, and :func:`check_destination` says what is wrong with it."""
+    with contextlib.suppress(LocalError, OSError, ValueError):
+        return _folder_behind(place)
+    return place
+
+
+def _folder_behind(place: Path) -> Path:
+    if not place.is_symlink():
+        return place
+    with LATE_IMPORT:
+        from peer.files.linked_folders import folder_behind
+    return folder_behind(place.absolute())
+
+
+def _refuse_dangling(directory: Path) -> None:
+    """Raise :class:`LocalError` if a symlink on the way to ``directory`` leads nowhere."""
+    for one in (directory, *directory.parents):
+        if not os.path.exists(one):  # noqa: PTH110 never raises
+            with contextlib.suppress(OSError):
+                _folder_behind(one)
+
+
 def _make_parents(place: Path) -> None:
     try:
         place.parent.mkdir(parents=True, exist_ok=True)
@@ -196,6 +222,7 @@ def require_directory(path: Path) -> None:
     try:
         path.mkdir(parents=True, exist_ok=True)
     except FileExistsError:
+        _refuse_dangling(path)
         raise LocalError(
             f"{path} is not a directory; nothing was fetched. Omit the final '/', or name another "
             f"path"
@@ -221,6 +248,8 @@ def check_destination(destination: Path, *, update: bool = False, keeps: bool = 
             f"uses for file names; nothing was fetched. To fetch it, {UTF8_HINT}"
         ) from None
     with explained(f"write {destination}"):
+        if not parent.is_dir():
+            _refuse_dangling(parent)
         if not exists(parent):
             raise LocalError(f"{parent} does not exist; nothing was fetched. Create it first")
         if not parent.is_dir():
@@ -263,10 +292,10 @@ def _check_file_or_directory(destination: Path) -> None:
     replaces nothing else."""
     mode = destination.lstat().st_mode
     if stat.S_ISLNK(mode):
-        target = os.fsdecode(os.readlink(destination))  # noqa: PTH115
+        folder = _folder_behind(destination)
         raise LocalError(
-            f"{destination} is a symlink to {target}, and symlinks are not followed or replaced; "
-            f"nothing was fetched. Name the target itself, or remove the symlink first"
+            f"{destination} is a symlink to {folder}, and only a symlink that you have named is "
+            f"followed; nothing was fetched. Name it: -o {shlex.quote(str(destination))} (dest)"
         )
     if not (stat.S_ISREG(mode) or stat.S_ISDIR(mode)):
         raise LocalError(

@@ -68,12 +68,21 @@ class KnownMount:
     below the mount point, and the next mount would hide them."""
 
     def __init__(self, path: Path) -> None:
-        self._path, self._point = path, b""
+        self._path, self._point, self._was_there = path, b"", False
         self.check()
 
     def check(self) -> None:
-        """Raise :class:`Unavailable` while that mount is missing."""
-        os.path.exists(f"{self._path}/.")  # noqa: PTH110 an automounter acts on this
+        """Raise :class:`Unavailable` while that mount is missing, or the folder behind a symlink."""
+        is_there = os.path.exists(f"{self._path}/.")  # noqa: PTH110 an automounter acts on this
+        self._check_mount()
+        if self._was_there and not is_there and os.path.islink(self._path):  # noqa: PTH114
+            raise Unavailable(
+                f"the symlink {self._path} no longer leads to a folder, so it was not written. "
+                f"Restore {os.path.realpath(self._path)}, or point the symlink to another folder"
+            )
+        self._was_there |= is_there
+
+    def _check_mount(self) -> None:
         if not (points := mount_points()):
             return
         place = os.fsencode(os.path.realpath(self._path)) + b"/"

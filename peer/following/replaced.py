@@ -59,7 +59,8 @@ class ReplacedInPlace:
         return fetched
 
     def reopen(self, kept: KeptVersion, stop: Cancel) -> Fetched:
-        request = FetchRequest(kept.record.content.hex(), DownloadOptions(), kept.path)
+        place = self._place if self._place.is_symlink() else kept.path  # it may have a new target
+        request = FetchRequest(kept.record.content.hex(), DownloadOptions(), place)
         fetched = self._fetch(replace(request, offline=True, known=kept.record, cancel=stop))
         self.offer.arrived(fetched, kept.record, is_named=False)
         return fetched

@@ -22,7 +22,7 @@ from peer.content.manifest import Manifest, content_id, piece_bytes_for
 from peer.fetching.destinations import has_size_of_file, place_of_file
 from peer.fetching.fetcher import Fetcher
 from peer.fetching.sources import Sources
-from peer.files.destination import place_for
+from peer.files.destination import behind_symlink, place_for
 from peer.files.local_copy import LocalCopy
 from peer.fleet.fetching.source import AgentAndStore
 from peer.origins.known import KnownOrigins
@@ -49,11 +49,11 @@ def read_to_destination(fetcher: Fetcher, request: FetchRequest) -> Read | None:
 
     def place_of(_draft: bytes) -> Path:  # the files have been listed by now
         place = place_for(request.dest, request.name, None, update=request.options.update)
-        if fetcher.destinations.meets_folder(request, place):
+        if fetcher.destinations.meets_folder(request, folder := behind_symlink(place)):
             state = fetcher.sources.trackers.origin(request.name).origin
             if has_size_of_file(state.manifest_bytes, state.size, piece_bytes_for(state.size)):
                 return place_of_file(request, place, None)
-        return place
+        return folder
 
     reuses = not request.follows and not request.options.include
     return read_origin(fetcher, request, place_of, reuses=reuses)

@@ -17,6 +17,7 @@ from typing import Final, NamedTuple
 
 from peer.content.manifest import Kind
 from peer.fetching.followed import intact
+from peer.files.destination import behind_symlink
 from peer.files.leftovers import remove_leftovers
 from peer.files.mounts import KnownMount
 from peer.files.scan import Scanned, scan
@@ -111,6 +112,8 @@ class LoadedCopy:
         dest, link, check = self._to.dest, self._to.link, self._check_wanted
         if files.manifest.kind is Kind.FILE and dest.is_dir():
             dest /= self._to.leaf
+        else:
+            dest = behind_symlink(dest)
         (written := WrittenVersions(dest)).load()
         is_known = [*written.manifests.values()] == [files.manifest]
         must_unlink = not link and has_second_names(dest)  # an earlier run may have linked them
