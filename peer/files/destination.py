@@ -44,10 +44,11 @@ from tracker_raft.support.system.streams import UTF8_HINT, names_are_utf8
 PART_NAME_BYTES_MAX = 200
 """The most bytes of the final name that go into the temporary name, which must stay below 255
 bytes."""
-PATH_BYTES_MAX = 4095
-"""The limit of Linux for one path."""
+PATH_BYTES_MAX = 4095 if sys.platform == "linux" else 1023
+"""The system's limit for one path."""
 
 _PARTIAL = re.compile(r"\..*\.[0-9a-f]{8}\.part(\.old)?", re.DOTALL)
+_BSD_FLAG_TOOLS = ("ls -ldO", "chflags")
 
 FreeBytes = Callable[[Path], int]
 
@@ -75,7 +76,7 @@ def space_of(directory: Path) -> os.statvfs_result | None:
     try:
         status = os.statvfs(directory)
     except OSError as error:
-        if error.errno not in (errno.ENOSYS, errno.EOPNOTSUPP):
+        if error.errno not in (errno.ENOSYS, errno.EOPNOTSUPP, errno.ENOTSUP):
             raise
         return None
     return status if status.f_blocks else None
@@ -271,9 +272,10 @@ def check_destination(destination: Path, *, update: bool = False, keeps: bool = 
             )
         for place in (parent, destination):
             if attribute := keeps_names(place):
+                shows, sets = ("lsattr", "chattr") if sys.platform == "linux" else _BSD_FLAG_TOOLS
                 raise LocalError(
-                    f"{place} is {attribute} (lsattr shows it), so {destination} could not be "
-                    f"renamed; nothing was fetched. Use chattr, or name another path"
+                    f"{place} is {attribute} ({shows} shows it), so {destination} could not be "
+                    f"renamed; nothing was fetched. Use {sets}, or name another path"
                 )
 
 

@@ -2,7 +2,7 @@
 
 The lock is an ``flock``. But SMB turns that into a mandatory lock on all bytes of a file, which
 would stop the fetch's own writes. So on a volume that is not plain (:mod:`peer.files.volume`), a
-single file has a lock on one byte far beyond its end instead.
+single file has a lock on one byte far beyond its end instead, if the volume has such locks.
 """
 
 from __future__ import annotations
@@ -16,14 +16,16 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
-from peer.files.volume import takes_locks
+from peer.files.volume import takes_locks, volume_at
 from tracker_raft.support.system import locks
+from tracker_raft.support.system.syscalls import UNSUPPORTED
 
-NO_LOCKS: Final = (errno.ENOSYS, errno.ENOLCK, errno.EOPNOTSUPP, errno.EINVAL)
+NO_LOCKS: Final = (errno.ENOLCK, *UNSUPPORTED)
 """The error numbers with which a file system says that it has no locks."""
-_RANGE: Final = struct.Struct("hhqqi4x")
-"""The layout of Linux's ``struct flock``."""
-_FAR_BYTE: Final = _RANGE.pack(fcntl.F_WRLCK, os.SEEK_SET, 1 << 62, 1, 0)
+_FAR_BYTE: Final = 1 << 62
+_BSD_WRITE_LOCK: Final = 3
+"""The value of ``F_WRLCK`` on macOS and BSD, whose ``struct flock`` ends with the type of the lock.
+That of Linux begins with it."""
 
 
 def take_lock(fd: int, part: Path, *, far_byte: bool = False) -> None:
@@ -31,8 +33,13 @@ def take_lock(fd: int, part: Path, *, far_byte: bool = False) -> None:
     :class:`OSError`."""
     with _refusal_explained(part):
         if far_byte and hasattr(fcntl, "F_OFD_SETLK"):
-            fcntl.fcntl(fd, fcntl.F_OFD_SETLK, _FAR_BYTE)
-        elif _has_far_lock(fd) or not locks.try_lock(fd):
+            try:
+                _at_far_byte(fd, fcntl.F_OFD_SETLK)
+                return
+            except OSError as error:
+                if error.errno not in UNSUPPORTED or not volume_at(part.parent).has_advisory_locks:
+                    raise
+        if _has_far_lock(fd) or not locks.try_lock(fd):
             raise _held()
 
 
@@ -61,9 +68,18 @@ def _refusal_explained(part: Path) -> Iterator[None]:
 def _has_far_lock(fd: int) -> bool:
     if hasattr(fcntl, "F_OFD_GETLK"):
         with suppress(OSError):
-            kind, *_ = _RANGE.unpack(fcntl.fcntl(fd, fcntl.F_OFD_GETLK, _FAR_BYTE))
-            return bool(kind == fcntl.F_WRLCK)
+            return _at_far_byte(fd, fcntl.F_OFD_GETLK) == fcntl.F_WRLCK
     return False
+
+
+def _at_far_byte(fd: int, command: int) -> int:
+    """Run ``command`` for a write lock on the far byte, and return the lock type in the answer."""
+    kind, span = (fcntl.F_WRLCK, os.SEEK_SET), (_FAR_BYTE, 1, 0)
+    if fcntl.F_WRLCK == _BSD_WRITE_LOCK:
+        layout, fields, index = "qqihh", (*span, *kind), len(span)
+    else:
+        layout, fields, index = "hhqqi4x", (*kind, *span), 0
+    return int(struct.unpack(layout, fcntl.fcntl(fd, command, struct.pack(layout, *fields)))[index])
 
 
 def _held() -> BlockingIOError:

@@ -13,12 +13,15 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from tracker_raft.errors import LocalError, Unavailable
+from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 MOUNTS = Path("/proc/self/mountinfo")
-NO_MODES = (b"vfat", b"exfat", b"msdos", b"ntfs", b"ntfs3", b"fuseblk", b"cifs", b"smb3")
-MAYBE_NO_MODES = (b"fuse", b"9p", b"vboxsf", b"virtiofs")
+NO_MODES = (b"vfat", b"exfat", b"msdos", b"ntfs", b"ntfs3", b"fuseblk", b"cifs", b"smb3", b"smbfs")
+MAYBE_NO_MODES = (b"fuse", b"9p", b"vboxsf", b"virtiofs", b"macfuse")
 IMMUTABLE, APPEND_ONLY = 0x10, 0x20
 """The inode flags that ``chattr +i`` and ``chattr +a`` set."""
+_BSD_IMMUTABLE = stat.UF_IMMUTABLE | stat.SF_IMMUTABLE
+_BSD_APPEND_ONLY = stat.UF_APPEND | stat.SF_APPEND
 _GET_FLAGS = 2 << 30 | struct.calcsize("l") << 16 | ord("f") << 8 | 1
 """The number of the ioctl ``FS_IOC_GETFLAGS``, which reads a file's attributes."""
 _ESCAPED = re.compile(rb"\\([0-7]{3})")
@@ -35,13 +38,23 @@ def _mounts() -> dict[bytes, bytes]:
     try:
         lines = MOUNTS.read_bytes().splitlines()
     except OSError:
-        return {}
+        return {} if sys.platform == "linux" else _mounts_without_proc()
     found: dict[bytes, bytes] = {}
     for line in lines:
         fields, _, rest = line.partition(b" - ")
         if rest:
             found[_unescape(fields.split(b" ")[4])] = rest.partition(b" ")[0]
     return found
+
+
+def _mounts_without_proc() -> dict[bytes, bytes]:
+    with LATE_IMPORT:
+        import psutil  # slow to import
+    try:
+        mounts = psutil.disk_partitions(all=True)
+    except OSError:
+        return {}
+    return {os.fsencode(one.mountpoint): os.fsencode(one.fstype) for one in mounts}
 
 
 def keeps_modes(path: str) -> bool:
@@ -72,7 +85,7 @@ class KnownMount:
         self.check()
 
     def check(self) -> None:
-        """Raise :class:`Unavailable` while that mount is missing, or the folder behind a symlink."""
+        """Raise :class:`Unavailable` while that mount is missing, or the target of a symlink."""
         is_there = os.path.exists(f"{self._path}/.")  # noqa: PTH110 an automounter acts on this
         self._check_mount()
         if self._was_there and not is_there and os.path.islink(self._path):  # noqa: PTH114
@@ -135,17 +148,24 @@ def mount_below(path: Path) -> str | None:
 def keeps_names(path: Path) -> str:
     """Return the attribute that prevents renaming this place or its entries, even by root; empty if
     there is none or it is unknown."""
-    flags = bytearray(struct.calcsize("l"))
     try:
-        fd = os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC)
-        try:
-            fcntl.ioctl(fd, _GET_FLAGS, flags)
-        finally:
-            os.close(fd)
+        if sys.platform == "linux":
+            found, immutable, append_only = _inode_flags(path), IMMUTABLE, APPEND_ONLY
+        else:
+            found, immutable, append_only = path.lstat().st_flags, _BSD_IMMUTABLE, _BSD_APPEND_ONLY
     except OSError:
         return ""
-    found = int.from_bytes(flags[:4], sys.byteorder)
-    return "immutable" if found & IMMUTABLE else "append-only" if found & APPEND_ONLY else ""
+    return "immutable" if found & immutable else "append-only" if found & append_only else ""
+
+
+def _inode_flags(path: Path) -> int:
+    flags = bytearray(struct.calcsize("l"))
+    fd = os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC)
+    try:
+        fcntl.ioctl(fd, _GET_FLAGS, flags)
+    finally:
+        os.close(fd)
+    return int.from_bytes(flags[:4], sys.byteorder)
 
 
 def type_name(mode: int) -> str:

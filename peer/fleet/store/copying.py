@@ -13,6 +13,7 @@ import errno
 import fcntl
 import logging
 import os
+import sys
 from collections import deque
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -230,7 +231,7 @@ class _Copier:
         self._progress = progress
         self._done = 0
         self._created: list[tuple[int, tuple[int, ...]]] = []
-        self._clones = True
+        self._clones = sys.platform == "linux"
         """Whether to try reflinks. It turns false once the file system has refused one."""
 
     def create_arriving(self, wait_for_files: Callable[[], bool]) -> None:

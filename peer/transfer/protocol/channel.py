@@ -24,6 +24,7 @@ import select
 import socket
 import ssl
 import struct
+import sys
 import threading
 from collections.abc import Callable
 from typing import TypeVar
@@ -289,7 +290,8 @@ class TlsChannel(Channel):
     def _wait_for_bytes(self, missing: int, until_s: float) -> None:
         # OpenSSL may hold nearly a record of what is missing.
         enough = min(missing - RECORD_BYTES, WAKE_BYTES)
-        if enough <= RECORD_BYTES:
+        # Only Linux is known to make room for that much, and to wake a reader if it cannot.
+        if enough <= RECORD_BYTES or sys.platform != "linux":
             self._wait(select.POLLIN, until_s)
             return
         self.connection.setsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT, enough)

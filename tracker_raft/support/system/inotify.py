@@ -68,6 +68,8 @@ class Inotify:
     def sees_all(self, path: bytes) -> bool:
         """Return whether the file system of ``path`` reports every change. NFS and FUSE do not. Any
         thread may call it."""
+        if not hasattr(self._library, "inotify_init1"):  # nor is its struct statfs that of Linux
+            return False
         status = (ctypes.c_ulong * 32)()  # more than a struct statfs, which begins with the type
         is_known = self._library.statfs(path, status) == 0
         return is_known and status[0] & 0xFFFFFFFF in _LOCAL_FILE_SYSTEMS

@@ -25,7 +25,8 @@ from typing import Any
 RENAME_NOREPLACE = 1
 RENAME_EXCHANGE = 2
 """The flags of :func:`rename_with_flags`."""
-_UNSUPPORTED = (errno.EOPNOTSUPP, errno.EINVAL, errno.ENOSYS)
+UNSUPPORTED = (errno.EOPNOTSUPP, errno.ENOTSUP, errno.EINVAL, errno.ENOSYS)
+"""The answers of a file system that lacks a call. The first two are equal only on Linux."""
 _MISSING = (errno.EPERM, errno.ENOSYS)
 """The answers of a filter, or of a kernel, that does not know a call."""
 _BLOCK_BYTES = 1 << 20
@@ -40,6 +41,12 @@ _STATX = struct.Struct("=I140xQ")
 """The fields ``stx_mask`` and ``stx_mnt_id`` of the result of ``statx``."""
 _PUNCH_HOLE_KEEP_SIZE = 3
 _START_WRITING = 2
+_MAC_RENAMES = {RENAME_NOREPLACE: (4, 0x80000), RENAME_EXCHANGE: (2, 0x40000)}
+"""The flags ``RENAME_EXCL`` and ``RENAME_SWAP`` of macOS, each with its ``VOL_CAP_INT`` bit."""
+_MAC_ASK_CAPABILITIES = struct.pack("=HH5I", 5, 0, 0, 0x80020000, 0, 0, 0)
+"""A ``struct attrlist`` that asks for ``ATTR_VOL_INFO | ATTR_VOL_CAPABILITIES``."""
+_MAC_CAPABILITIES = struct.Struct("=8xI12xI8x")
+"""In its answer: the interfaces that the volume has, and those of these bits that are valid."""
 
 
 @cache
@@ -69,7 +76,7 @@ def sync_data(fd: int) -> None:
             fcntl.fcntl(fd, full)
             return
         except OSError as error:
-            if error.errno not in (errno.ENOTSUP, errno.ENOTTY, *_UNSUPPORTED):
+            if error.errno not in (errno.ENOTTY, *UNSUPPORTED):
                 raise
     getattr(os, "fdatasync", os.fsync)(fd)
 
@@ -125,7 +132,7 @@ def reserve(fd: int, size: int) -> None:
     if fallocate is not None:
         while fallocate(fd, 0, ctypes.c_longlong(0), ctypes.c_longlong(size)) != 0:
             error = _last_error()
-            if error.errno in (*_MISSING, *_UNSUPPORTED):
+            if error.errno in (*_MISSING, *UNSUPPORTED):
                 break
             if error.errno != errno.EINTR:
                 raise error
@@ -142,16 +149,34 @@ def release(fd: int, offset: int, length: int) -> bool:
 
 
 def rename_with_flags(one: Path, other: Path, flags: int) -> None:
-    """Rename ``one`` to ``other`` with ``renameat2``. A C library or a filter without that call
-    gives ``ENOSYS``, as a kernel without it does."""
+    """Rename ``one`` to ``other`` with ``renameat2``, or ``renamex_np`` on macOS. A C library or a
+    filter without that call gives ``ENOSYS``, as a kernel without it does."""
     renameat2 = _c_function("renameat2")
     if renameat2 is None:
-        raise OSError(errno.ENOSYS, "no renameat2 in this C library")
-    if renameat2(_AT_FDCWD, os.fsencode(one), _AT_FDCWD, os.fsencode(other), flags) != 0:
+        _rename_on_a_mac(one, other, *_MAC_RENAMES[flags])
+    elif renameat2(_AT_FDCWD, os.fsencode(one), _AT_FDCWD, os.fsencode(other), flags) != 0:
         error = _last_error(str(other))
         if error.errno == errno.EPERM and _is_missing(renameat2, -1, None, -1, None, flags):
             raise OSError(errno.ENOSYS, "a filter refuses renameat2")
         raise error
+
+
+def _rename_on_a_mac(one: Path, other: Path, flag: int, capability: int) -> None:
+    """The volume must declare the capability first. A driver that lacks it may ignore the flag, and
+    replace ``other``."""
+    renamex_np, getattrlist = _c_function("renamex_np"), _c_function("getattrlist")
+    if renamex_np is None or getattrlist is None:
+        raise OSError(errno.ENOSYS, "no renameat2 in this C library")
+    answer = ctypes.create_string_buffer(_MAC_CAPABILITIES.size)  # a failure leaves its zeros
+    directory, size = os.fsencode(Path(one).parent), ctypes.c_size_t(len(answer))
+    getattrlist(directory, _MAC_ASK_CAPABILITIES, answer, size, 0)
+    has, valid = _MAC_CAPABILITIES.unpack(answer.raw)
+    if has & valid & capability:
+        if renamex_np(os.fsencode(one), os.fsencode(other), flag) == 0:
+            return
+        if (error := _last_error(str(other))).errno != errno.ENOTSUP:
+            raise error
+    raise OSError(errno.EOPNOTSUPP, os.strerror(errno.EOPNOTSUPP), str(other))
 
 
 def unique_mount_id(place: str | Path) -> int | None:
@@ -187,7 +212,7 @@ def read_cached(fd: int, size: int, offset: int) -> bytes | None:
     except NotImplementedError:  # built without preadv2
         return None
     except OSError as error:
-        if error.errno in (errno.EAGAIN, *_MISSING, *_UNSUPPORTED):
+        if error.errno in (errno.EAGAIN, *_MISSING, *UNSUPPORTED):
             return None
         raise
 

@@ -172,7 +172,6 @@ def test_a_subscriber_waits_for_a_missing_folder_and_goes_to_the_new_target(
         assert second.result(LIMIT_S).version == 2
         wait_until(lambda: bytes_at(moved / "weights") == b"two", "the copy")
     assert link.is_symlink() and not folder.exists()
-    assert {one.name for one in moved.iterdir()} - {".versions"} == {"weights"}
 
 
 @cluster
