@@ -1,4 +1,4 @@
-"""Chooses what a watched share leaves out unasked: what editors and the share itself write.
+"""Chooses what a watched share leaves out unasked: what editors, desktops and the share write.
 
 Each write of the share into its own files would end a version, and cause the next one.
 """
@@ -6,6 +6,9 @@ Each write of the share into its own files would end a version, and cause the ne
 from __future__ import annotations
 
 import os
+import stat
+from collections import deque
+from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -20,12 +23,23 @@ EDITORS_FILES: Final = (
 )
 """The swap and lock files that editors keep beside a document. They hold unsaved text, and change
 without a save."""
-_OF_EDITORS: Final = compile_patterns(EDITORS_FILES)
+DESKTOPS_FILES: Final = (
+    *(".DS_Store", "._*", "Icon\r", ".directory"),  # Finder and Dolphin
+    *("Thumbs.db", "ehthumbs.db", "[Dd]esktop.ini", "*:Zone.Identifier"),  # Explorer, also in WSL
+)
+"""The files in which file managers keep views, thumbnails and attributes. Looking changes them."""
+DESKTOPS_DIRECTORIES: Final = (
+    *(".Spotlight-V100", ".fseventsd", ".TemporaryItems", ".DocumentRevisions-V100", ".Trashes"),
+    *("$RECYCLE.BIN", "System Volume Information", ".Trash-[0-9]*"),
+)
+"""The directories in which systems keep the index and the deleted files of a volume."""
+_LEFT_FILES: Final = compile_patterns((*EDITORS_FILES, *DESKTOPS_FILES))
+_LEFT_DIRECTORIES: Final = compile_patterns(DESKTOPS_DIRECTORIES)
 
 
 class WatchedSelection(Selection):
-    """The selection ``given`` of the directory ``top``, without :data:`EDITORS_FILES`, the output
-    of this process, the hash cache and the directory ``records``."""
+    """The selection ``given`` of the directory ``top``, without the files of editors and
+    desktops, the output of this process, the hash cache and the directory ``records``."""
 
     def __init__(self, given: Selection, top: Path, records: Path | None) -> None:
         super().__init__(given.include, given.exclude)
@@ -33,11 +47,7 @@ class WatchedSelection(Selection):
         self._top = _real(top)
         self._records = None if records is None else _real(records)
         self._cache = None if cache is None else _real(cache.folder)
-        outputs = set[str]()
-        for stream in (1, 2):
-            with suppress(OSError, ValueError):
-                outputs.add(str(Path(f"/proc/self/fd/{stream}").readlink().relative_to(self._top)))
-        self.outputs = tuple(sorted(outputs))
+        self.outputs = tuple(sorted({*_outputs(self._top, given)}))
         """The files to which this process prints."""
         self._made = {
             str(one.relative_to(self._top))
@@ -53,13 +63,16 @@ class WatchedSelection(Selection):
 
     def takes(self, path: str) -> bool:
         above, _, name = path.rpartition("/")
-        if path in self.outputs or path in self._made or _OF_EDITORS.fullmatch(name):
+        if path in self.outputs or path in self._made or _LEFT_FILES.fullmatch(name):
             return False
         is_cached = name.endswith(hash_cache.SUFFIX) and self._leads_to(above, self._cache)
         return not is_cached and super().takes(path)
 
     def enters(self, directory: str) -> bool:
-        if self._records is not None and directory.rpartition("/")[2] == self._records.name:
+        name = directory.rpartition("/")[2]
+        if _LEFT_DIRECTORIES.fullmatch(name):
+            return False
+        if self._records is not None and name == self._records.name:
             return not self._leads_to(directory, self._records) and super().enters(directory)
         return super().enters(directory)
 
@@ -68,6 +81,36 @@ class WatchedSelection(Selection):
         with suppress(OSError):
             return place is not None and place.samefile(self._top / directory)
         return False
+
+
+def _outputs(top: Path, selection: Selection) -> Iterator[str]:
+    """Yield the paths below ``top`` of the files to which this process prints."""
+    unnamed: list[os.stat_result] = []
+    for stream in (1, 2):
+        with suppress(OSError, ValueError):
+            try:
+                yield str(Path(f"/proc/self/fd/{stream}").readlink().relative_to(top))
+            except OSError:  # only Linux tells the path
+                if stat.S_ISREG((status := os.fstat(stream)).st_mode):
+                    unnamed.append(status)
+    yield from _search(top, selection, unnamed)
+
+
+def _search(top: Path, selection: Selection, files: list[os.stat_result]) -> Iterator[str]:
+    """Yield a path below ``top`` for each of ``files`` that has one. The search begins near the
+    top, and ends once it has found all."""
+    missing, prefixes = {(one.st_dev, one.st_ino) for one in files}, deque([""])
+    while missing and prefixes:
+        prefix = prefixes.popleft()
+        with suppress(OSError), os.scandir(top / prefix) as entries:
+            for entry in entries:
+                with suppress(OSError):
+                    status, path = entry.stat(follow_symlinks=False), prefix + entry.name
+                    if stat.S_ISDIR(status.st_mode) and selection.enters(path):
+                        prefixes.append(f"{path}/")
+                    elif (identity := (status.st_dev, status.st_ino)) in missing:
+                        missing.remove(identity)
+                        yield path
 
 
 def _real(path: Path) -> Path:
