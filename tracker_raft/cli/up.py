@@ -25,6 +25,7 @@ from tracker_raft.cluster.status import NodeReport
 from tracker_raft.cluster.supervise import ATTEMPTS_MAX, Supervisor
 from tracker_raft.errors import BadRequest, LocalError
 from tracker_raft.identity.signer_trust import SignerTrust
+from tracker_raft.support.net import nat
 from tracker_raft.support.output.log_format import FORMATS
 from tracker_raft.support.output.printing import echo, with_typed_options
 from tracker_raft.support.system import outputs
@@ -217,6 +218,8 @@ def _announce(cluster: Cluster, as_json: bool, detach: bool) -> list[NodeReport]
     if host := listening.network_host(cluster.layout.nodes):
         hint = f"'{APP} invite --as publisher' prints a token with which a user joins"
         echo(with_typed_options(f"serving other machines at {host}; {hint}"))
+        if nat.is_wsl():
+            echo(nat.MIRRORED)
     if detach:
         hint = f"see '{APP} status', stop with '{APP} down'"
         echo(with_typed_options(f"running in the background; {hint}"))

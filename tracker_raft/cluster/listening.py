@@ -13,7 +13,7 @@ from dataclasses import replace
 from tracker_raft.cluster.state import NodePlace
 from tracker_raft.config import Address, is_loopback
 from tracker_raft.errors import BadRequest
-from tracker_raft.support.net import own_addresses
+from tracker_raft.support.net import nat, own_addresses
 
 
 def checked_host(text: str, secure: bool | None) -> str:
@@ -47,7 +47,7 @@ def checked_host(text: str, secure: bool | None) -> str:
     if bound == host and not own_addresses.is_here(host):
         raise BadRequest(
             f"--listen {text}: this machine has no such address; nothing was started. Give one of "
-            f"its own{_such_as()}"
+            f"its own{_such_as()}{f'. {nat.MIRRORED}' if nat.is_wsl() else ''}"
         )
     return host
 

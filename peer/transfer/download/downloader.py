@@ -889,7 +889,12 @@ class Download:
                 troubles.append(f"trackers: {self._search.trouble}")
             if self._peers.unanswered and not self._service.can_be_reached:
                 troubles.insert(0, LISTEN)
+            is_cut_off = self._peers.is_cut_off
         shown = "; ".join(troubles[:TROUBLES_SHOWN_MAX]) or NO_PEER
+        if is_cut_off and self._options.local is None:
+            with LATE_IMPORT:
+                from tracker_raft.support.net import nat
+            shown = f"{shown}. {nat.for_unreached_peers()}"
         if self._is_starved and self.store is not None and self._options.local is None:
             with LATE_IMPORT:
                 from peer.transfer.download.missing_files import remedy

@@ -22,6 +22,7 @@ from peer.transfer.swarm.reach import Dials
 from peer.transfer.swarm.scheduler import Swarm
 from peer.transfer.swarm.zone_order import ZoneOrder
 from tracker_raft.protocol.commands import INVITED_MAX, PeerRecord
+from tracker_raft.support.address import Address, is_loopback
 
 DIALLED_MAX = 64
 """The most peers that are dialled at a time, in a swarm where many do not answer."""
@@ -437,6 +438,14 @@ class PeerTable(KnownPeers[DownloadConnection]):
     def unanswered(self) -> bool:
         """Whether some peer never answered."""
         return any(entry.silent for entry in self)
+
+    @property
+    def is_cut_off(self) -> bool:
+        """Whether no peer was reached in either direction, and one is on another machine."""
+        if any(one.answered or one.bytes_received or _is_greeted(one) for one in self):
+            return False
+        tried = (one for one in self if one.silent or one.invitations)
+        return not all(is_loopback(Address.parse(one.record.address).host) for one in tried)
 
     @property
     def bytes_by_peer(self) -> tuple[tuple[str, int], ...]:

@@ -2,6 +2,7 @@
 
 * :mod:`tcp`: options for short messages; :mod:`sockets`, :mod:`dialling`: listen and connect
 * :mod:`own_addresses`: what the names and addresses of this machine stand for
+* :mod:`nat`: advice for machines that cannot reach each other
 * :mod:`address_changes`: tells that those addresses have changed
 * :mod:`acceptor`: the accept loop; :mod:`admission`: limits of connections. Pure
 * :mod:`tls`: TLS in the event loop; :mod:`blocking_tls`: TLS on blocking sockets

@@ -14,7 +14,7 @@ from tracker_raft import (
 )
 from tracker_raft.config import Address
 from tracker_raft.identity import own_clusters
-from tracker_raft.support.net import own_addresses
+from tracker_raft.support.net import nat, own_addresses
 
 FAR = "192.0.2.7"
 
@@ -34,6 +34,13 @@ def test_a_wrong_host_starts_nothing(tmp_path, listen, secure, cure):
     with pytest.raises(BadRequest, match=cure):
         Cluster.up(1, data_dir=tmp_path / "t", listen=listen, secure=secure)
     assert not (tmp_path / "t").exists()
+
+
+def test_in_wsl_the_errors_name_the_mirrored_mode(tmp_path, monkeypatch):
+    monkeypatch.setenv("WSL_DISTRO_NAME", "Ubuntu")
+    with pytest.raises(BadRequest, match=r"no such address.*networkingMode=mirrored"):
+        Cluster.up(1, data_dir=tmp_path / "t", listen=FAR)
+    assert "networkingMode=mirrored" in nat.for_unreached_peers()
 
 
 @pytest.mark.full

@@ -253,3 +253,13 @@ def test_a_host_that_waits_for_its_zone_invites_no_far_peer():
     table["seeder0"].failures = 1
     table.chosen(16)
     assert table.unreached(0.0) == []
+
+
+def test_a_download_is_cut_off_while_no_peer_on_another_machine_was_reached(table):
+    table.add([PeerRecord("here", "127.0.0.1:1", True)])
+    table["here"].failures = 1
+    assert not table.is_cut_off
+    table["seeder0"].invitations = 1  # its dial has not timed out yet
+    assert table.is_cut_off
+    table.greet("seeder1")
+    assert not table.is_cut_off
