@@ -9,7 +9,9 @@ import subprocess
 import sys
 from pathlib import Path
 
+import platformdirs.macos
 import pytest
+from click import shell_completion
 from click.testing import CliRunner
 from fake_tracker import FakeTracker
 from quick_client import client, publish
@@ -97,9 +99,27 @@ def test_bash_inserts_any_name_as_one_word(tmp_path: Path) -> None:
     assert not (tmp_path / "ran").exists()
 
 
+@pytest.mark.parametrize("config", [".config", "elsewhere"])
+def test_fish_gets_its_script_where_it_looks_on_a_mac(tmp_path, monkeypatch, config):
+    monkeypatch.setenv("HOME", str(tmp_path))
+    monkeypatch.setenv("XDG_CONFIG_HOME", "" if config == ".config" else str(tmp_path / config))
+    monkeypatch.setattr(platformdirs, "PlatformDirs", platformdirs.macos.MacOS)
+    assert CliRunner().invoke(main, ["completion", "fish"]).exit_code == 0
+    assert (tmp_path / config / "fish/completions/p2p-cluster.fish").is_file()
+
+
+def test_fish_depends_neither_on_the_script_nor_on_the_replies_of_click(monkeypatch):
+    monkeypatch.setattr(shell_completion.FishComplete, "source_template", "broken")
+    monkeypatch.setattr(shell_completion.FishComplete, "format_completion", lambda *_: "broken")
+    assert "broken" not in CliRunner().invoke(main, ["completion", "fish", "--print"]).stdout
+    offer = shell_completion.CompletionItem("share", help="two\nlines")
+    fish = shell_completion.get_completion_class("fish")(main, {}, "p2p-cluster", "_TAB")
+    assert fish.format_completion(offer) == "plain,share\ttwo lines"
+
+
 def test_without_a_home_nothing_is_done(monkeypatch: pytest.MonkeyPatch) -> None:
     """Broken: a packager cannot have the script, or a file goes nowhere and it is not said."""
-    monkeypatch.setattr("tracker_raft.cli.completion.user_config", lambda: None)
+    monkeypatch.setattr("tracker_raft.cli.completion.fish_completions", lambda: None)
     refused = CliRunner().invoke(main, ["completion", "fish"])
     assert (refused.exit_code, "nothing was done" in refused.stderr) == (1, True)
     printed = CliRunner().invoke(main, ["completion", "fish", "--print"])

@@ -14,7 +14,7 @@ from tracker_raft.cli.program import TAB_VARIABLE
 from tracker_raft.errors import LocalError
 from tracker_raft.support.output.printing import echo, echo_part
 from tracker_raft.support.system.own_files import write_whole
-from tracker_raft.support.system.user_dirs import NO_HOME, user_config
+from tracker_raft.support.system.user_dirs import NO_HOME, fish_completions, user_config
 
 COMPINIT = "(( $+functions[compdef] )) || { autoload -Uz compinit && compinit -i }; "
 """Initialises completion in zsh, unless the user's configuration has."""
@@ -49,12 +49,10 @@ def completion(context: click.Context, shell: str, only_print: bool) -> None:
     if only_print:
         echo_part(script.rstrip("\n") + "\n")
         return
-    place = user_config()
+    place = fish_completions() if shell == "fish" else user_config()
     if place is None:
         raise LocalError(f"{NO_HOME}; nothing was done. --print prints the script")
-    path = place / f"completion.{shell}"
-    if shell == "fish":
-        path = place.parent / "fish" / "completions" / f"{APP}.fish"
+    path = place / (f"{APP}.fish" if shell == "fish" else f"completion.{shell}")
     path.parent.mkdir(parents=True, exist_ok=True)
     write_whole(path, script.encode())
     echo(f"wrote {path}")

@@ -33,6 +33,7 @@ from tracker_raft.identity import mounted, own_clusters
 from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system.user_dirs import (
     APP,
+    fish_completions,
     user_cache,
     user_config,
     user_data,
@@ -153,8 +154,10 @@ def _find_configuration(found: Survey) -> None:
     found.records += _shaped("identity", config, layouts.IDENTITY)
     found.records += _shaped("settings", config, layouts.SETTINGS)
     found.data += _shaped("Tab completion", config, layouts.COMPLETION)
-    for fish in _shaped("Tab completion", config.parent / "fish" / "completions", layouts.FISH):
-        found.data.append(Item(fish.kind, fish.path, fish.trees))  # the directory belongs to fish
+    former = config.parent / "fish" / "completions"  # where earlier releases wrote on macOS
+    for place in sorted({former, fish_completions() or former}):
+        for fish in _shaped("Tab completion", place, layouts.FISH):
+            found.data.append(Item(fish.kind, fish.path, fish.trees))  # the directory is fish's
     for shell in ("bash", "zsh"):
         with suppress(OSError, RuntimeError):
             file, line = start_up_line(shell, config / f"completion.{shell}")

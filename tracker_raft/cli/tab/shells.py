@@ -1,8 +1,9 @@
 """The completion scripts of bash, zsh and fish, and the replies that they get.
 
 Click's scripts suit only commands and options. The one for bash quotes nothing, and splits words at
-``:`` and ``@``. Those for bash and zsh add a space after ``team/``. Users keep the script that an
-earlier release has installed, so the replies suit click's scripts too.
+``:`` and ``@``. Those for bash and zsh add a space after ``team/``. The one for fish is broken in
+click 8.4.0 and 8.4.1, which also reply in another form. Users keep the script that an earlier
+release has installed, so the replies suit click's other scripts too.
 """
 
 from __future__ import annotations
@@ -85,6 +86,27 @@ else
 fi
 """
 
+_FISH: Final = """\
+function %(complete_func)s
+    set -l line (commandline --current-process --cut-at-cursor | string collect)
+    set -l word (commandline --current-token | string collect)
+    for offer in (env COMP_WORDS="$line" COMP_CWORD="$word" \\
+            %(complete_var)s=fish_complete %(prog_name)s 2>/dev/null)
+        set -l parts (string split --max 1 -- , $offer)
+        switch $parts[1]
+            case dir
+                __fish_complete_directories $parts[2]
+            case file
+                __fish_complete_path $parts[2]
+            case plain
+                printf '%%s\\n' $parts[2]
+        end
+    end
+end
+
+complete --no-files --command %(prog_name)s --arguments '(%(complete_func)s)'
+"""
+
 
 def register() -> None:
     """Make click use these scripts and replies."""
@@ -153,8 +175,14 @@ class _Zsh(_Shell, ZshComplete):
 
 
 class _Fish(_Shell, FishComplete):
+    source_template = _FISH
+
+    def format_completion(self, item: CompletionItem) -> str:
+        described = f"\t{' '.join(item.help.split())}" if item.help else ""
+        return f"{item.type},{item.value}{described}"
+
     def for_script(self, offer: CompletionItem) -> CompletionItem | None:
-        # The script would cut a name at its comma.
+        # Click's script would cut a name at its comma.
         is_cut = offer.type in ("plain", UNQUOTED) and "," in offer.value
         return None if is_cut else super().for_script(offer)
 

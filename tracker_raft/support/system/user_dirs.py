@@ -12,7 +12,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
-import platformdirs
+import platformdirs.unix
 
 APP = "p2p-cluster"
 RUN = Path("/run")
@@ -32,8 +32,12 @@ def user_state() -> Path | None:
 
 
 def user_data() -> Path | None:
-    """Return the user's default directory for the data of trackers."""
-    return _place(platformdirs.user_data_path)
+    """Return the user's default directory for the data of trackers. A cluster needs one of its
+    own, and macOS has only one for data, settings and state."""
+    place = _place(platformdirs.user_data_path)
+    if place is None or place != user_config() or os.path.lexists(place / "cluster.json"):
+        return place
+    return place / "trackers"
 
 
 def user_config() -> Path | None:
@@ -44,6 +48,13 @@ def user_config() -> Path | None:
 def user_cache() -> Path | None:
     """Return the user's directory for files that can be recreated."""
     return _place(platformdirs.user_cache_path)
+
+
+def fish_completions() -> Path | None:
+    """Return the directory from which fish loads the user's completion scripts. Fish follows XDG on
+    macOS too."""
+    place = _place(lambda app: platformdirs.unix.Unix(app).user_config_path)
+    return place and place.parent / "fish" / "completions"
 
 
 def user_runtime() -> tuple[Path, ...]:
