@@ -184,3 +184,13 @@ def test_a_restart_does_not_begin_with_the_former_target(publisher, link, folder
     with pytest.raises(P2PError), peer.follow("m", point(link, other), offline=True) as again:
         next(again)
     assert "cannot begin with v1" in caplog.text
+
+
+@cluster
+@pytest.mark.full
+def test_a_followed_file_keeps_its_path_in_a_linked_folder(publisher, link, tmp_path):
+    (tmp_path / "report").write_text("one")
+    with peer.share(tmp_path / "report"), peer.follow("report", link) as versions:
+        assert next(versions).path == link / "report"
+    with peer.follow("report", link, offline=True) as versions:
+        assert next(versions).path == link / "report"
