@@ -14,6 +14,7 @@ from __future__ import annotations
 import threading
 from functools import partial
 
+from peer.content.manifest import Manifest
 from peer.fetching.fetcher import Fetcher
 from peer.following.options import FollowOptions
 from peer.following.serving import Copy, Serving
@@ -27,7 +28,7 @@ class Offer:
     def __init__(self, fetcher: Fetcher, options: FollowOptions) -> None:
         self._fetcher, self._seeds = fetcher, options.seed
         self._is_wanted = options.seed or (options.serve_live and not options.link)
-        self.serving = Serving(fetcher.sources.service, options.name)
+        self._serving = Serving(fetcher.sources.service, options.name)
         self._lock = threading.RLock()
         self._copy: Copy | None = None
         self._version: tuple[int, bytes] | None = None
@@ -37,6 +38,17 @@ class Offer:
     def has_copy(self) -> bool:
         """Whether the last version that has arrived is one to serve."""
         return self._copy is not None
+
+    def begin_delivery(self, record: FileRecord | None, manifest: Manifest | None) -> None:
+        """Note that a fetch begins to replace files, with what is known about its version."""
+        is_served = self._is_wanted and record is not None and record.is_live
+        with self._lock:
+            self._serving.begin_delivery(manifest if is_served else None)
+
+    def end_delivery(self) -> None:
+        """Note that a fetch has ended. If it has a result, call :meth:`arrived` first."""
+        with self._lock:
+            self._serving.end_delivery()
 
     def arrived(self, fetched: Fetched, record: FileRecord | None, *, is_named: bool) -> None:
         """Take the result of a fetch. ``is_named`` says that the trackers have just named its
@@ -63,13 +75,13 @@ class Offer:
         with self._lock:
             if present is None:
                 self._is_made = False
-                self.serving.stop()
+                self._serving.stop()
             elif self._copy and self._copy.manifest.id == present.content and not self._is_made:
-                self.serving.serve(self._copy, seed=self._seeds)
+                self._serving.serve(self._copy, seed=self._seeds)
                 self._is_made = True
 
     def _goes_on(self, version: tuple[int, bytes]) -> bool:
-        return version == self._version and self.serving.serves(version[1])
+        return version == self._version and self._serving.serves(version[1])
 
     def _end(self, version: tuple[int, bytes]) -> None:
         if self._fetcher.sources.service.is_inherited:  # a fork may have copied the lock as held

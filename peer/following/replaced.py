@@ -6,6 +6,7 @@ from contextlib import ExitStack
 from dataclasses import replace
 from pathlib import Path
 
+from peer.content.manifest import Manifest
 from peer.fetching.fetcher import Fetcher
 from peer.files.destination import place_for
 from peer.files.leftovers import remove_leftovers
@@ -35,21 +36,27 @@ class ReplacedInPlace:
         self.kept = KeptFile(file, options.name, fetcher.sources.host.cluster())
 
     def fetch(self, request: FetchRequest) -> Fetched:
+        seen: list[Manifest] = []
+
+        def on_manifest(manifest: Manifest) -> None:
+            self._mount.check()
+            seen.append(manifest)
+
         def confirm() -> None:
             request.options.confirm()
             self._mount.check()
-            self.offer.serving.is_paused = True
+            self.offer.begin_delivery(request.known, seen[-1] if seen else None)
             if self._last is not None and not self.offer.has_copy:
                 self._last.close()  # its seed would hash each file that the update links
 
         # A fetch may wait long for a peer, both before it makes its partial and afterwards.
-        checking = replace(request.options, on_manifest=lambda _: self._mount.check())
+        checking = replace(request.options, on_manifest=on_manifest)
         try:
             with self._mount.needed():
                 fetched = self._fetch(replace(request, options=replace(checking, confirm=confirm)))
             self.offer.arrived(fetched, fetched.record, is_named=not request.offline)
         finally:
-            self.offer.serving.is_paused = False
+            self.offer.end_delivery()
         self._last = fetched
         self.kept.write(fetched)
         for place in {self._place, fetched.path} - self._noted:

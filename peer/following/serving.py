@@ -6,6 +6,8 @@ Rules
   ``seed``, the follower takes the first step itself, and gets the error.
 * It serves where a fetch would (:meth:`SharingService.for_download`).
 * A version stays served until its successor is, and after that while a peer downloads it.
+* From its delivery until it is served, a version is held without pieces. Otherwise the peers that
+  took pieces from its download would find it unknown here, and would not ask again.
 * Another fetch of the same version changes only which of its pieces are here.
 """
 
@@ -13,17 +15,22 @@ from __future__ import annotations
 
 import math
 import threading
-from contextlib import nullcontext
+from collections.abc import Sequence
+from contextlib import nullcontext, suppress
 from pathlib import Path
 from typing import Final, NamedTuple
 
 from peer.content.manifest import Manifest
+from peer.content.pieces import Span
+from peer.content.ranges import Ranges
+from peer.files.scan import Scanned
+from peer.files.shared_files import LosingFiles
 from peer.following.options import LOG
 from peer.following.unedited import Unedited
 from peer.support.boundary import BOUNDARY
 from peer.tasks import Scope
 from peer.transfer.announce.service import SharingService
-from tracker_raft.errors import P2PError
+from tracker_raft.errors import P2PError, Unavailable
 from tracker_raft.support.system import real_time as time
 
 GATHER_S: Final = 0.25
@@ -43,6 +50,25 @@ class Copy(NamedTuple):
     manifest: Manifest
 
 
+class _Arriving(LosingFiles):
+    """A version whose files are being moved into place. It has no piece."""
+
+    complete, has_vanished = False, False
+
+    @property
+    def here(self) -> Ranges:
+        return Ranges()
+
+    def has(self, first: int, count: int) -> bool:
+        return False
+
+    def require(self, spans: Sequence[Span], *, reads_first: bool = False) -> None:
+        raise Unavailable("it is moving these files")
+
+    def verify(self, spans: Sequence[Span]) -> None:
+        return
+
+
 class Serving:
     """Serves the last copy that it has got, until :meth:`stop` or the end of ``service``. One
     thread at a time may use it. ``name`` is for messages."""
@@ -55,9 +81,9 @@ class Serving:
         self._taken: Copy | None = None
         self._files: Unedited | None = None
         self._held: set[bytes] = set()
-        self.is_paused = False
-        """Whether to look at no file, because a fetch replaces some and has not recorded them."""
-        self._has_warned = False
+        self._arriving, self._arrivals = b"", object()
+        """The content that is held without pieces, and its holder."""
+        self._is_paused = self._has_warned = False
         self._sample_at_s = -math.inf
 
     def serve(self, copy: Copy, *, seed: bool) -> None:
@@ -80,9 +106,32 @@ class Serving:
     def serves(self, content: bytes) -> bool:
         return self._service.holds(content, self)
 
+    def begin_delivery(self, manifest: Manifest | None) -> None:
+        """Look at no file until :meth:`end_delivery`, when the fetch has recorded the new ones.
+        ``manifest`` is the version that arrives, if it is to be served."""
+        self._is_paused, service = True, self._service
+        if manifest is None or service.address is None or self.serves(manifest.id):
+            return
+        if manifest.id != self._arriving:
+            self._drop_arriving()
+        self._arriving = manifest.id
+        content = _Arriving(Scanned(manifest, ()), service.open_files)
+        with suppress(P2PError):  # the peer is closing
+            service.serve_content(content, holder=self._arrivals)
+
+    def end_delivery(self) -> None:
+        """Go on after a fetch, also after one that has failed."""
+        self._is_paused = False
+        if (wanted := self._wanted) is None or wanted.manifest.id != self._arriving:
+            self._drop_arriving()
+
+    def _drop_arriving(self) -> None:
+        self._service.release(self._arriving, self._arrivals)
+
     def stop(self) -> None:
         """Serve nothing until the next :meth:`serve`."""
         scope, self._scope, self._wanted = self._scope, None, None
+        self._drop_arriving()
         if scope is not None and not self._service.is_inherited:
             scope.close()
             with self._lock:
@@ -119,7 +168,7 @@ class Serving:
     def _step(self, scope: Scope) -> float:
         """Bring what is served and announced up to date, and return the time until the next
         step."""
-        is_paused, wanted = self.is_paused, self._wanted  # a fetch sets them in the other order
+        is_paused, wanted = self._is_paused, self._wanted  # a fetch sets them in the other order
         service, now_s = self._service, time.monotonic()
         if wanted is not None:
             self._take(wanted, seed=False)
@@ -147,6 +196,7 @@ class Serving:
         files.turn_to(copy.manifest)
         self._held.add(files.content.id)
         self._service.serve_content(files.content, holder=self, later=not seed)
+        self._service.release(files.content.id, self._arrivals)
         self._taken = copy
 
     def _release(self, contents: set[bytes]) -> None:

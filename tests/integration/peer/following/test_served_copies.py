@@ -6,19 +6,22 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager
 
 import pytest
+from click.testing import CliRunner
 from edited_trees import described, published
 from follow_driver import following, told
 from services import logged
 from waiting import wait_until
 
 import peer
+from peer.cli.follow import follow as command
 from peer.following import follow
+from peer.following.offer import Offer
 from peer.following.options import FollowOptions
 from peer.following.replaced import ReplacedInPlace
 from peer.transfer.announce.service import SharingService
 from peer.transfer.download.downloader import DownloadOptions
 from peer.transfer.download.request import FetchRequest
-from tracker_raft import Forbidden, LocalError, TrackerClient
+from tracker_raft import Forbidden, LocalError, TrackerClient, Unavailable
 from tracker_raft.testing import kill
 
 pytestmark = [pytest.mark.full, pytest.mark.tracker_cluster(nodes=1, fresh=True)]
@@ -88,10 +91,6 @@ def test_the_command_serves_the_folder_after_its_owner_has_left(share, tracker_c
     [([], (False, True)), (["--seed"], (True, False)), (["--no-seed"], (False, False))],
 )
 def test_the_flag_has_three_states(tracker_cluster, monkeypatch, flags, expected):
-    from click.testing import CliRunner
-
-    from peer.cli.follow import follow as command
-
     calls = []
     monkeypatch.setattr("peer.following.blocking.follow", lambda *_, **how: calls.append(how) or ())
     assert CliRunner().invoke(command, ["m", *flags]).exit_code == 0
@@ -115,11 +114,12 @@ def test_an_edit_takes_only_its_file_away(share, bob, copy, seed):
 @pytest.mark.parametrize("seed", [False, True])
 def test_a_version_is_released_only_once_the_next_is_served(share, bob, copy, monkeypatch, seed):
     first, left, release = share().record.content, [], SharingService.release
+    held = bob.fetcher.sources.service.contents
 
     def noted(service, content, holder):
         release(service, content, holder)
-        if service is bob.fetcher.sources.service:
-            left.append([*service.contents])
+        if service.contents is held and content == first and first not in held:
+            left.append({key: one.complete for key, one in held.items()})
 
     monkeypatch.setattr(SharingService, "release", noted)
     with followed(bob, copy, seed=seed):
@@ -127,7 +127,38 @@ def test_a_version_is_released_only_once_the_next_is_served(share, bob, copy, mo
         second = share(FILES | {"top": "new"}).record.content
         wait_listed(bob, first, complete=None)
         wait_listed(bob, second, complete=True)
-        assert left == [[second]]
+        assert left[0] == {second: True}
+
+
+@pytest.mark.parametrize("seed", [False, True])
+def test_a_version_stays_known_and_sends_nothing_between_its_download_and_its_service(
+    share, bob, copy, monkeypatch, seed
+):
+    """A peer that finds it unknown does not ask again, and the download may meet an edit."""
+    content, found, arrived = share().record.content, [], Offer.arrived
+
+    def asked(*arguments, **options):
+        seeder = bob.fetcher.sources.service.start().seeder
+        found.append(seeder.announcements.here(content, None).count)
+        with pytest.raises(Unavailable):
+            seeder.announcements.find(content).require([])
+        arrived(*arguments, **options)
+
+    monkeypatch.setattr(Offer, "arrived", asked)
+    with followed(bob, copy, seed=seed):
+        wait_listed(bob, content, complete=True)
+    assert found == [0]
+
+
+def test_a_failed_delivery_leaves_nothing_served(share, bob, copy, monkeypatch):
+    def fail(*_, **how):
+        raise LocalError("the disk is full")
+
+    share()
+    monkeypatch.setattr("peer.files.keeping.give_name", fail)
+    with pytest.raises(LocalError, match="is full"), followed(bob, copy, seed=True):
+        pass
+    assert not bob.fetcher.sources.service.contents
 
 
 def test_a_restart_serves_again_while_the_owner_is_away(share, bob, copy):
@@ -163,13 +194,13 @@ def test_a_removed_name_is_served_again_only_when_it_is_back(share, bob, copy):
 
 
 def test_a_refusal_ends_even_a_seed(share, bob, copy, monkeypatch):
-    def refuse(*_):
+    def refuse(*_, **how):
         raise Forbidden("no access")
 
     share()
     with closing(follow("m", copy, peer=bob, client=bob.client, seed=True)) as versions:
         first = next(versions)
-        monkeypatch.setattr("peer.following.looks.Looks.wait", lambda *_, **how: refuse())
+        monkeypatch.setattr("peer.following.looks.Looks.wait", refuse)
         with pytest.raises(Forbidden):
             next(versions)
     assert not first.is_serving
