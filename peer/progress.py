@@ -129,6 +129,11 @@ class Fetched(AsJson, _MaySeed):
     instead. ``fresh=True`` fetches the trackers' version."""
     record: FileRecord | None = None
     """The version that arrived. None means that no name is known for the content."""
+    missing: tuple[str, ...] = field(default=(), kw_only=True)
+    """The files of a live version that no peer had. The destination lacks them, or has an older
+    state. Only a subscriber returns such a result, and it keeps trying."""
+    edited: tuple[str, ...] = field(default=(), kw_only=True)
+    """The files of a live version that a subscriber has left as its user has changed them."""
 
     @property
     def version(self) -> int:

@@ -14,7 +14,7 @@ from peer.progress import Fetched, Progress
 from tracker_raft.cli.common import emit_json
 from tracker_raft.support.output.escape import shown
 from tracker_raft.support.output.printing import echo
-from tracker_raft.support.output.units import duration, size
+from tracker_raft.support.output.units import duration, first_few, size
 
 LINE_INTERVAL_S = 2.0
 JSON_INTERVAL_S = 0.5
@@ -109,6 +109,8 @@ def print_fetched(fetched: Fetched, peer: str, as_json: bool) -> None:
         emit_json({**events.of_fetched(fetched), "peer": peer})
         return
     named = "" if fetched.record is None else f" ({fetched.record.versioned})"
+    for label, paths in (("without", fetched.missing), ("with your edit of", fetched.edited)):
+        named += f", {label} {first_few([*map(repr, paths)], 3)}" if paths else ""
     if fetched.already_there and fetched.verified_s is None:
         echo(f"{fetched.path}: already there, {size(fetched.bytes)}, verified{named}")
         return

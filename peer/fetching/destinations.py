@@ -121,6 +121,11 @@ class Destinations:
             options = replace(options, inventory=inventory)
         return replace(request, options=options)
 
+    def delivered(self, place: Path, content: bytes) -> Manifest | None:
+        """Return a version that this peer has delivered to ``place`` as a follower."""
+        written = self._followed.get(place)
+        return None if written is None else written.manifests.get(content)
+
     def written(self, place: Path) -> WrittenVersions:
         """Return the record of the versions that followers have written to ``place``."""
         if (written := self._followed.get(place)) is None:

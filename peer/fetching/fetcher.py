@@ -14,7 +14,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import TYPE_CHECKING, Final, TypeVar
 
 from peer.content.manifest import Manifest
 from peer.fetching.cancelling import reading_until
@@ -39,6 +39,9 @@ from tracker_raft.errors import BadRequest, LocalError, NotFound
 from tracker_raft.support.output.hints import quoted_command
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system.late_imports import LATE_IMPORT
+
+if TYPE_CHECKING:
+    from peer.files.live import Live
 
 T = TypeVar("T")
 
@@ -77,17 +80,30 @@ class Fetcher:
                 return fetched
             request, found = self._resolve(request)  # it may be published by now
         given_up: list[ResolvedRequest] = []
+        live: Live | None = None
         if request.moves_on:
             request = replace(request, options=replace(request.options, relay=Relay()))
 
         def attempt(request: FetchRequest, found: Resolved) -> Fetched:
+            nonlocal live
+            if found.record is not None and found.record.is_live:
+                with LATE_IMPORT:
+                    from peer.fetching.live_versions import live_for
+                if live := live or live_for(request, self.sources.timeout_s(request)):
+                    live.begin()
+                request = replace(request, options=replace(request.options, live=live))
             wanted = self.destinations.choose(request, found)
             if wanted.options.update and not wanted.follows:
                 self.destinations.spare_folder(wanted, given_up)
             given_up[:] = [wanted]
             return self._fetch(wanted, found)
 
-        return self._moving_on(request, found, attempt)
+        fetched = self._moving_on(request, found, attempt)
+        if fetched.missing and not request.follows:
+            with LATE_IMPORT:
+                from peer.fetching.live_versions import not_served
+            raise not_served(fetched, remedy=True)
+        return fetched
 
     def _moving_on(
         self,
@@ -155,9 +171,13 @@ class Fetcher:
         finally:
             if request.options.inventory is not None:
                 request.options.inventory.forget()
+        if (live := wanted.options.live) is not None:
+            with LATE_IMPORT:
+                from peer.fetching.live_versions import with_left_out
+            fetched = with_left_out(fetched, live)
         if (relay := wanted.options.relay) is not None:
             fetched = relay.spent.added_to(fetched)
-            relay.end()
+            relay.end(keeps_partial=bool(fetched.missing))
         is_live = wanted.follows and wanted.record is not None and wanted.record.is_live
         seeds = wanted.seed and not is_live  # the follower serves that, and outlasts edits
         seeding = self.seeds.serve(files, wanted) if seeds and files is not None else None
@@ -219,6 +239,9 @@ class Fetcher:
         None. Hard links to the store are not hashed."""
         if request.link and not request.verify and not request.seed:
             return self.sources.local.find_linked(request, copy)
+        options = request.options
+        if options.live and options.written and request.content in options.written.manifests:
+            return None  # the follower has looked at its own files, and a scan would read all
         there = copy.find()
         return None if there and self.sources.must_unlink(request) else there
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
@@ -14,6 +15,7 @@ from peer.files.destination import exists, explained, is_vacant
 from peer.files.inventory import Inventory
 from peer.files.keeping import recover
 from peer.files.listing import SourceFile
+from peer.files.live import Live
 from peer.files.scan import Scanned
 from peer.files.written import KnownFiles, WrittenVersions
 from peer.progress import Fetched
@@ -35,8 +37,17 @@ def obtain_followed(
     request has the records of that destination."""
     place, written = request.destination, request.options.written
     assert written is not None
+    if (live := request.options.live) is not None:
+        written.pin()  # a version that is only recognised has no edits that stay
     _recognise_earlier(sources, request, written)
-    there = None if request.link else among_others(request, written)
+    if request.link:
+        there = None
+    elif live is not None and written.settled.content == request.content:
+        there = with_edits(request, written, live)
+        if there is not None and not sources.must_unlink(request):
+            return there
+    else:
+        there = among_others(request, written)
     if there is not None and sources.must_unlink(request):
         there = None
     files, fetched = there or obtain(request)
@@ -105,16 +116,54 @@ def among_others(
 ) -> tuple[Scanned, Fetched] | None:
     """Return the version if the follower wrote it and it is intact, whatever lies beside it."""
     manifest, top = written.manifests.get(bytes(request.content)), request.destination
-    inventory = request.options.inventory
+    inventory, stop = request.options.inventory, partial(_check_stop, request)
     if manifest is None or inventory is None or not _has_rest(manifest, top):
         return None
     try:
-        if not inventory.holds(manifest, partial(_check_stop, request)):
+        if any(inventory.absent_and_different(manifest, stop, needs_all=True)):
             return None
     except LocalError:
         return None
     inventory.save_unchanged(manifest)
     return files_at(manifest, top), unmoved(top, request.content, manifest.size)
+
+
+def with_edits(
+    request: ResolvedRequest, written: WrittenVersions, live: Live
+) -> tuple[Scanned, Fetched] | None:
+    """Return the live version that the follower has delivered last, unless something must still
+    arrive. An offline start takes what is there. ``live`` learns what differs."""
+    manifest, top = written.manifests.get(bytes(request.content)), request.destination
+    inventory, stop = request.options.inventory, partial(_check_stop, request)
+    if manifest is None or inventory is None or not exists(top) or is_vacant(top):
+        return None
+    behind, needs_all = written.settled.behind, not request.offline
+    if needs_all and (behind or len(written.manifests) > 1 or _lacks_rest(manifest, top)):
+        return None
+    try:
+        absent, different = inventory.absent_and_different(manifest, stop, needs_all=needs_all)
+    except LocalError:
+        return None
+    if needs_all and absent:
+        return None
+    live.edited = {path for path in different if written.owner_has_left(path, manifest)}
+    live.missing = absent | (different - live.edited)
+    inventory.save_unchanged(manifest)
+    if needs_all:
+        written.settle(manifest, ())  # a full disk may have prevented that before
+    return files_at(manifest, top), unmoved(top, request.content, manifest.size)
+
+
+def lacks_entries(manifest: Manifest, top: Path) -> bool:
+    """Return whether a file, a symlink or an empty directory of ``manifest`` is gone from the
+    directory ``top``."""
+    places = (f"{top}/{one.path}" for one in manifest.files)
+    return _lacks_rest(manifest, top) or not all(map(os.path.lexists, places))
+
+
+def _lacks_rest(manifest: Manifest, top: Path) -> bool:
+    paths = (*manifest.directories, *(one.path for one in manifest.links))
+    return not all(os.path.lexists(f"{top}/{path}") for path in paths)
 
 
 def intact(manifest: Manifest, top: Path, stopped: Callable[[], bool]) -> Scanned | None:

@@ -126,14 +126,17 @@ class Sources:
         silent_s = carried_over(self.timeout_s(request), silent_s)
         return replace(request, options=replace(request.options, silent_s=silent_s))
 
-    def _is_guest(self, content: bytes) -> bool:
+    def _is_guest(self, request: ResolvedRequest) -> bool:
         """Whether this peer's own seeder may be a source. The download then serves nothing and has
         another id, because a download never dials its own."""
         if self.service.is_inherited:
             return True
-        return not self.host.is_agent and isinstance(
-            self.service.contents.get(content), SharedFiles
-        )
+        served = self.service.contents.get(request.content)
+        if self.host.is_agent or not isinstance(served, SharedFiles):
+            return False
+        # A follower that serves its destination has nothing there that its own fetch lacks.
+        first = next((Path(source.path) for _, source in served.sources()), Path())
+        return not (request.follows and first.is_relative_to(request.destination))
 
     def _with_own_seeder(self, finder: PeerFinder) -> list[PeerRecord]:
         """The peers of ``finder``, with this peer at the address that works on this machine."""
@@ -156,7 +159,7 @@ class Sources:
             limits = replace(limits, stall_timeout_s=timeout_s)
         # Other fetches would wait for this one, so a fetch with a rate limit takes no turn.
         takes_turns = takes_turns and not is_limited(self.limits)
-        is_guest = self._is_guest(content)
+        is_guest = self._is_guest(request)
         running = (
             None if is_guest else self.service.for_download(seed=request.seed, local=takes_turns)
         )

@@ -30,8 +30,10 @@ These modules fetch:
 4. :mod:`.delivery` syncs the content, and :mod:`.kept_rights` gives it the destination's rights.
 5. :mod:`.final_name` moves the content to its destination, and :mod:`.merging` moves a selected
    part of it. :mod:`.deletions` reports what an update deletes. :mod:`.keeping` moves it for a
-   follower, which replaces only the files that :mod:`.written` recognises. :mod:`.read_gate`
-   pauses uploads during the move.
+   follower, which replaces only the files that :mod:`.written` recognises. It replaces single files
+   with :mod:`.displacing`. :mod:`.read_gate` pauses uploads during the move.
+6. :mod:`.live` holds what the fetch of a live version leaves out. :mod:`.unfinished` keeps the
+   pieces of those files, and :mod:`.settled` tells a follower's user's edit from the owner's.
 
 These modules let an update leave the unchanged files alone:
 

@@ -6,7 +6,8 @@ Rules
   power cut leaves old or new bytes. Other files are synced only on request, as with ``cp``.
 * They have the destination's rights before they move (:mod:`peer.files.kept_rights`).
 * An update leaves the files alone that are right already (:mod:`peer.files.update`).
-* Where a volume cannot really rename a directory, each file moves in its own step.
+* For a live version, and where a volume cannot really rename a directory, each file moves in its
+  own step. A follower always syncs a live version, or a power cut would look like its user's edit.
 * A command that is asked to stop must leave no mix of two versions. So callers move and settle
   inside :func:`~tracker_raft.support.system.stopping.finishing`.
 """
@@ -24,7 +25,7 @@ from typing import TYPE_CHECKING, BinaryIO, Final
 
 from peer.content.manifest import Kind, Manifest
 from peer.files import failpoints
-from peer.files.destination import check_at_the_end, exists, is_vacant
+from peer.files.destination import check_at_the_end, exists, is_directory, is_vacant
 from peer.files.kept_rights import KeptRights, give_on, warn_of_lost_access
 from peer.files.leftovers import name_for_replaced, remove_leftovers
 from peer.files.merging import deliver
@@ -40,6 +41,7 @@ from tracker_raft.support.system.rights import rights_at
 if TYPE_CHECKING:
     from peer.files.arrivals import Arrivals
     from peer.files.inventory import Inventory, OnPiece
+    from peer.files.live import Live
     from peer.files.update import Update
     from peer.files.written import WrittenVersions
 
@@ -73,10 +75,12 @@ class Delivery:
         written: WrittenVersions | None,
         inventory: Inventory | None = None,
         links: bool = False,
+        live: Live | None = None,
     ) -> None:
         self._partial, self._source, self._destination = partial, source, destination
         self._manifest, self._include, self._written = manifest, include, written
-        self._update, self._durable, self._links = update, durable, links
+        self._update, self._links, self._live = update, links, live
+        self._durable = durable or (live is not None and written is not None)
         self._volume = partial.volume
         self._is_synced = self._old_is_left = self._has_moved = False
         self._rights: KeptRights | None = None
@@ -89,6 +93,8 @@ class Delivery:
     def begin(self, on_piece: OnPiece) -> None:
         """Clear up after a killed follower, and narrow the partial to what the destination lacks.
         Call it before the free space is checked. ``on_piece`` may raise to end the hashing."""
+        if self._live is not None:
+            self._live.begin()
         if self._written is not None:
             with LATE_IMPORT:
                 from peer.files.keeping import clear_killed_switch  # only followers load it
@@ -113,6 +119,7 @@ class Delivery:
             include=self._include,
             written=written,
             by_file=self._by_file,
+            live=self._live,
         )
         self._partial.narrow(self.changes.begin(on_piece))
 
@@ -204,6 +211,7 @@ class Delivery:
         source, final, durable = self._source, self._destination, self._is_synced
         changes, by_file = self.changes, self._by_file
         if self._written is None:
+            by_file |= self._live is not None and changes is None and is_directory(final)
             left = deliver(
                 *(source, final, self._include),
                 update=self._update,
@@ -221,6 +229,7 @@ class Delivery:
                 step="" if changes is None else changes.only_step,
                 staying=() if changes is None else changes.staying,
                 inventory=self.inventory,
+                live=self._live,
             )
         self._old_is_left, self._has_moved = left, True
         failpoints.reach("finish.moved")

@@ -34,6 +34,7 @@ PIECE: Final = (
 )
 MERGE: Final = ("merge.moved",)  # one entry that --include selects has its final name
 UPDATE: Final = ("update.linked",)  # the partial has hard links to the files that stay
+DISPLACE: Final = ("displace.hidden",)  # a follower has given a file its hidden name
 STORE: Final = (
     "store.removed",  # a content has left the store, its files are there
     "store.unlinked",  # one of its files is gone
@@ -42,7 +43,7 @@ STORE: Final = (
     "store.complete",  # all were
     "store.stored",  # the content is in the store
 )
-NAMES: Final = (*FETCH, *PIECE, *MERGE, *UPDATE, *STORE)
+NAMES: Final = (*FETCH, *PIECE, *MERGE, *UPDATE, *DISPLACE, *STORE)
 
 _lock = threading.Lock()
 _name, _, _count = os.environ.get(ENVIRONMENT, "").partition(":")

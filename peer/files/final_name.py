@@ -31,6 +31,10 @@ KEPT = ("lost+found",)
 """The entries of a mounted volume that an update never removes."""
 
 
+class Appeared(LocalError):
+    """Another program has just taken the name that a fetched entry needs."""
+
+
 def give_name(part: Path, destination: Path, *, update: bool, by_file: bool = False) -> bool:
     """Move ``part`` to ``destination`` in one step. Return True if the old content is now at
     ``part``. With ``by_file``, no directory is renamed, and each file moves in its own step.
@@ -118,7 +122,11 @@ def _move_files(part: Path, destination: Path, *, update: bool) -> None:
         give_name(part / name, destination / name, update=update, by_file=True)
     if update and not removes_first:
         _remove_others(destination, new)
-    os.rmdir(part)  # noqa: PTH106
+    try:
+        os.rmdir(part)  # noqa: PTH106
+    except OSError as error:  # a rename between two links of one file leaves both
+        if error.errno != errno.ENOTEMPTY or not remove(part):
+            raise
 
 
 def clear_respelled(directory: Path, new: Collection[str], listed: Collection[str]) -> bool:
@@ -185,8 +193,8 @@ def move_to_new(part: Path, destination: Path) -> None:
         raise _appeared(destination)
 
 
-def _appeared(destination: Path) -> LocalError:
-    return LocalError(
+def _appeared(destination: Path) -> Appeared:
+    return Appeared(
         f"{destination} appeared during the fetch; it was left as it is. Move it away and fetch "
         f"again, or use --update"
     )

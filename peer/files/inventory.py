@@ -126,17 +126,22 @@ class Inventory:
         files = Survey(self._top, os.geteuid(), lambda _: True).files
         return len(files) == len(self.version.files) and all(starmap(self.entry, files.items()))
 
-    def holds(self, version: Manifest, on_piece: OnPiece) -> bool:
-        """Return whether the destination has all files of ``version``, whatever their modes."""
-        files, found = version.files, dict[str, bytes]()
-        try:  # no listing: a volume that ignores case may list the files in other spellings
-            for entry in files:
+    def absent_and_different(
+        self, version: Manifest, on_piece: OnPiece, *, needs_all: bool
+    ) -> tuple[set[str], set[str]]:
+        """Return the files of ``version`` that the destination lacks, and those that have other
+        bytes. With ``needs_all``, it returns at the first absent one."""
+        files, found, absent = version.files, dict[str, bytes](), set[str]()
+        for entry in files:  # no listing: a volume that ignores case may list other spellings
+            try:
                 if stat.S_ISREG((status := os.lstat(self.place_of(entry.path))).st_mode):
                     found[entry.path] = stamps_of(status)
-        except OSError:
-            return False
+            except OSError:
+                absent.add(entry.path)
+                if needs_all:
+                    return absent, set()
         same = self.equal(files, found, version.piece_bytes, on_piece, surely=True, by_mode=False)
-        return len(same) == len(files)
+        return absent, {entry.path for entry in files} - same - absent
 
     def borrowed(self, found: Survey) -> set[str]:
         """Return the files that may be hard links to a store or to a loaded version. A file whose

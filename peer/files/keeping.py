@@ -6,7 +6,9 @@ Rules
   (:mod:`peer.files.written`). Everything else is foreign.
 * A foreign entry stays where it is. If the version needs its path, it is renamed to ``NAME.kept``.
 * In a directory without foreign entries, one step makes all changes (:mod:`peer.files.update`).
-  Otherwise each file is replaced in its own step, and the files that the version lacks go last.
+  Otherwise, and for a live version, each file is replaced in its own step
+  (:mod:`peer.files.displacing`), and the files that the version lacks go last.
+* In a live version, an edited file stays until the owner changes it too.
 * An entry of the new version that the partial lacks is one that stays.
 * The exchange uses a name that no fetch clears, because a foreign file may appear just before it.
   The next delivery empties what a kill has left there, by the same rules.
@@ -14,15 +16,16 @@ Rules
 
 from __future__ import annotations
 
-import itertools
 import logging
 import os
 import stat
 from collections.abc import Container
 from contextlib import nullcontext, suppress
+from functools import cached_property
 from pathlib import Path
+from typing import Final
 
-from peer.content.manifest import Manifest
+from peer.content.manifest import Kind, Manifest
 from peer.files import failpoints
 from peer.files.destination import (
     exists,
@@ -30,20 +33,25 @@ from peer.files.destination import (
     is_directory,
     is_partial,
     must_stay,
-    shortened,
+    part_path,
     spare_of,
 )
-from peer.files.final_name import give_name
+from peer.files.displacing import Displacer, displaced_name
+from peer.files.final_name import Appeared, give_name
 from peer.files.inventory import Inventory
 from peer.files.leftovers import owner_of
+from peer.files.live import Live
 from peer.files.open_files import sync_name, sync_path
 from peer.files.partial import is_held
 from peer.files.removal import make_writable, writable
-from peer.files.volume import volume_at
+from peer.files.volume import exchanges_names, volume_at
 from peer.files.written import KnownFiles, WrittenVersions, is_listed, paths_of
 from tracker_raft.support.output.last_resort import always_heard
 from tracker_raft.support.system import syscalls
 from tracker_raft.support.system.syscalls import RENAME_EXCHANGE, RENAME_NOREPLACE
+
+ATTEMPTS: Final = 20
+"""The most times that a version is merged while a user makes entries at the same paths."""
 
 _log = always_heard(logging.getLogger(__name__))
 
@@ -59,28 +67,35 @@ def deliver_keeping(
     step: str | None = "",
     staying: Container[str] = (),
     inventory: Inventory | None = None,
+    live: Live | None = None,
 ) -> bool:
     """Move ``part`` to ``destination``, and return whether something is left at ``part``.
     Raises :class:`OSError` and :class:`LocalError`.
 
     ``by_file`` is that of :func:`give_name`. ``step`` is the entry that holds all changes, or None
-    if each must be made by itself. The files ``staying`` have just been compared.
+    if each must be made by itself. The files ``staying`` have just been compared. ``live``
+    is given for a live version, and learns which edits stay.
     """
     written.load()
+    if live is not None:
+        written.pin()
     written.add(manifest)
-    switch = _Switch(destination, written, manifest, staying, inventory)
+    switch = _Switch(destination, written, manifest, staying, inventory, live=live, by_file=by_file)
     switch.recover()
-    if not by_file and step is not None and switch.exchange(part, step):
+    if live is None and not by_file and step is not None and switch.exchange(part, step):
         if durable:
             sync_name(destination / step)
         switch.clear_spare()
     else:
-        switch.merge(part, "", by_file)
+        switch.merge_all(part)
     if durable:
         sync_name(destination)
         for directory in filter(is_directory, switch.changed):
             sync_path(directory)
-    written.keep_only(manifest)
+    if live is None:
+        written.keep_only(manifest)
+    else:
+        written.settle(manifest, live.missing)
     return exists(part)
 
 
@@ -89,7 +104,7 @@ def recover(destination: Path, manifest: Manifest, written: WrittenVersions) -> 
     written.add(manifest)
     switch = _Switch(destination, written, manifest)
     switch.recover()
-    if len(written.manifests) > 1:
+    if len(written.manifests) > 1 or written.settled.content != manifest.id:
         switch.prune_lacking()
     written.keep_only(manifest)
 
@@ -112,15 +127,22 @@ class _Switch:
         new: Manifest,
         staying: Container[str] = (),
         inventory: Inventory | None = None,
+        *,
+        live: Live | None = None,
+        by_file: bool = False,
     ) -> None:
-        self._top, self._new = destination, new
+        self._top, self._new, self._written = destination, new, written
+        self._live, self._by_file = live, by_file
         self._staying, self._inventory = staying, inventory
         self._known = KnownFiles(written.manifests.values(), inventory)
+        self._files = Displacer(destination, self._known, self._is_needed)
         self._spare = spare_of(destination)
         self.changed: set[Path] = set()
 
     def recover(self) -> None:
         """Clear what a killed exchange has left, unless a stranger may have put it there."""
+        if self._new.kind is Kind.FILE:
+            self._files.recover(self._top, "")
         is_trusted = owner_of(self._spare) in (os.geteuid(), owner_of(self._top))
         if is_directory(self._spare) and is_trusted and not is_held(self._spare):
             self.clear_spare(is_own=volume_at(self._spare.parent).is_plain)
@@ -168,43 +190,83 @@ class _Switch:
         failpoints.reach("merge.moved")
         return True
 
-    def merge(self, source: Path, path: str, by_file: bool) -> None:
+    def merge_all(self, part: Path) -> None:
+        """Merge ``part``, although a user saves files at the same time. A live version also
+        outlasts the removal of a directory, because its next fetch brings the files back."""
+        removed = () if self._live is None else (FileNotFoundError, NotADirectoryError)
+        for _ in range(ATTEMPTS - 1):
+            with suppress(Appeared, *removed):
+                return self.merge(part, "")
+        return self.merge(part, "")
+
+    def merge(self, source: Path, path: str) -> None:
         """Move ``source`` to ``path``, entry by entry."""
         target = self._top / path
         if is_directory(source) and is_directory(target):
-            make_writable(target)
-            names = sorted(one.name for one in source.iterdir())
-            listed = {one.name for one in target.iterdir()}
-            lacking = {one for one in listed - {*names} if not self._is_needed(_join(path, one))}
-            spellings = {folded(name): name for name in lacking}
-            for name in names:
-                old = spellings.get(folded(name))
-                if old and name not in listed and exists(target / name):  # the volume ignores case
-                    lacking.discard(old)
-                    if not (is_directory(source / name) and is_directory(target / name)):
-                        self._displace(source / name, _join(path, name), _join(path, old), by_file)
-                        continue
-                self.merge(source / name, _join(path, name), by_file)
-            for name in lacking:
-                self._prune(target / name, _join(path, name))
-            self.changed.add(target)
+            self._merge_entries(source, path)
             return
-        if _is_second_name(source, target):
+        if _is_second_name(source, target) or self._keeps_edit(path):
             return
-        if not is_directory(source) and self._known.has(path, target):
+        if self._by_file and not is_directory(source) and self._known.has(path, target):
             source.replace(target)
-            failpoints.reach("merge.moved")
+        elif self._by_file or is_directory(source) or is_directory(target) or not exists(target):
+            self._displace(source, path, path)
+        elif self._exchanges:
+            self._files.exchange(source, path)
+        elif self._live is None:
+            self._files.replace(source, path)
         else:
-            self._displace(source, path, path, by_file)
+            self._displace(source, path, path)
+        failpoints.reach("merge.moved")
 
-    def _displace(self, source: Path, path: str, as_listed: str, by_file: bool) -> None:
+    def _merge_entries(self, source: Path, path: str) -> None:
+        make_writable(target := self._top / path)
+        names = sorted(one.name for one in source.iterdir())
+        listed = self._names_in(path)
+        lacking = {one for one in listed - {*names} if not self._is_needed(_join(path, one))}
+        spellings = {folded(name): name for name in lacking}
+        for name in names:
+            old = spellings.get(folded(name))
+            if old and name not in listed and exists(target / name):  # the volume ignores case
+                lacking.discard(old)
+                if not (is_directory(source / name) and is_directory(target / name)):
+                    self._displace(source / name, _join(path, name), _join(path, old))
+                    continue
+            self.merge(source / name, _join(path, name))
+        for name in sorted(lacking):
+            self._prune(target / name, _join(path, name))
+        self.changed.add(target)
+
+    def _names_in(self, path: str) -> set[str]:
+        """List a directory of the destination, after clearing what a kill has left in it."""
+        names = set(os.listdir(place := self._top / path))  # noqa: PTH208
+        hidden = {one: name for one in names if (name := displaced_name(one)) is not None}
+        for one, name in hidden.items():
+            if not self._is_needed(_join(path, one)):
+                self._files.recover(place / name, _join(path, name))
+        return set(os.listdir(place)) if hidden else names  # noqa: PTH208
+
+    def _keeps_edit(self, path: str) -> bool:
+        if self._live is None or not self._written.owner_has_left(path, self._new):
+            return False
+        if not exists(target := self._top / path) or self._known.has(path, target):
+            return False
+        self._live.edited.add(path)
+        return True
+
+    @cached_property
+    def _exchanges(self) -> bool:
+        return exchanges_names(part_path(self._top, b"").parent)
+
+    def _displace(self, source: Path, path: str, as_listed: str) -> None:
         """Free ``path``, and move ``source`` there. FUSE caches each spelling by itself, so a
         removal must use the new one. But rclone renames only the listed one properly."""
         self._prune(target := self._top / path, as_listed)
+        if exists(target) and self._keeps_edit(path):
+            return
         if exists(target):
-            self._keep_aside(self._top / as_listed, path)
-        give_name(source, target, update=False, by_file=by_file)
-        failpoints.reach("merge.moved")
+            self._files.keep_aside(self._top / as_listed, path)
+        give_name(source, target, update=False, by_file=self._by_file)
 
     def prune_lacking(self) -> None:
         """Remove the entries that the follower wrote and that the new version lacks. A volume that
@@ -216,7 +278,7 @@ class _Switch:
             if not self._is_needed(as_needed):
                 self._prune(place, as_listed)
             elif is_directory(place):
-                listed = {one.name for one in place.iterdir()}
+                listed = self._names_in(as_listed)
                 for name in listed:
                     path = _join(as_needed, name)
                     other = names.get(folded(path), name)
@@ -243,13 +305,16 @@ class _Switch:
 
     def _prune(self, place: Path, path: str) -> None:
         """Remove the entries at and below ``place`` that the follower wrote."""
+        is_spare = place.is_relative_to(self._spare)
         if not is_directory(place):
-            if self._known.has(path, place):
+            if not (is_spare or self._by_file):
+                self._files.remove(place, path)
+            elif self._known.has(path, place):
                 place.unlink(missing_ok=True)
         elif self._known.has_directory(path, place) and not is_partial(place.name):
             with writable(place):
-                top = self._top / path if place.is_relative_to(self._spare) else None
-                for name in os.listdir(place):  # noqa: PTH208
+                top = self._top / path if is_spare else None
+                for name in os.listdir(place) if is_spare else self._names_in(path):  # noqa: PTH208
                     if top is not None and _is_second_name(f"{place}/{name}", f"{top}/{name}"):
                         os.unlink(f"{place}/{name}")  # noqa: PTH108
                     else:
@@ -265,24 +330,9 @@ class _Switch:
             with suppress(OSError):
                 source.rmdir()
         elif exists(target):
-            self._keep_aside(source, path)
+            self._files.keep_aside(source, path)
         else:
             give_name(source, target, update=False)
-
-    def _keep_aside(self, source: Path, path: str) -> None:
-        target = self._top / path
-        for number in itertools.count(1):
-            name = f"{shortened(target.name)}.kept{f'-{number}' if number > 1 else ''}"
-            aside = target.with_name(name)
-            is_needed = path and self._is_needed(_join(path.rpartition("/")[0], name))
-            if not exists(aside) and not is_needed:
-                break
-        give_name(source, aside, update=False)
-        _log.warning(
-            "%s",
-            f"somebody has made or edited {str(target)!r}, and follow needs its path; it is now "
-            f"{str(aside)!r}",
-        )
 
 
 def _is_second_name(one: str | Path, other: str | Path) -> bool:

@@ -231,12 +231,15 @@ class Relay:
             from peer.files.carrying import Carried  # most fetches have one version
         return Carried(left, partial, manifest, files)
 
-    def end(self) -> None:
-        """Remove what was not passed on, because a version has arrived. It raises nothing."""
+    def end(self, *, keeps_partial: bool = False) -> None:
+        """Remove what was not passed on, because a version has arrived. A live one that lacks files
+        ``keeps_partial``. It raises nothing."""
+        self.spent = Spent()
+        if keeps_partial:
+            return
         if self.part is not None:
             remove_left(self.part)
         self.part = self.manifest = self.unknown = self._left = None
-        self.spent = Spent()
 
 
 def make_room(destination: Path, part: Path, size: int, entries: int, free: FreeBytes) -> int:

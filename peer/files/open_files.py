@@ -119,7 +119,7 @@ def sync_open(fd: int) -> None:
     try:
         os.fsync(fd)
     except OSError as error:
-        is_unsupported = error.errno in (errno.EINVAL, errno.ENOSYS, errno.EOPNOTSUPP)
+        is_unsupported = error.errno in syscalls.UNSUPPORTED
         refuses_directories = error.errno in (errno.EBADF, errno.EISDIR)
         if not (is_unsupported or (refuses_directories and stat.S_ISDIR(os.fstat(fd).st_mode))):
             raise

@@ -8,7 +8,7 @@ Rules
 * A whole gets the smallest step that holds its differences (:mod:`peer.files.differences`). It is
   replaced itself if the volume cannot make that step cleanly.
 * A follower that cannot make one step merges each difference (:mod:`peer.files.keeping`). So does
-  every update on a volume that moves no directory.
+  every update to a live version, and on a volume that moves no directory.
 """
 
 from __future__ import annotations

@@ -15,6 +15,7 @@ Rules
   followed.
 * Only :meth:`PieceFiles.finish` creates empty files, links and the final name. It first hashes
   again the files that something else may have touched (:mod:`peer.files.touches`).
+* A live version may be finished without some files (:mod:`peer.files.live`).
 * :mod:`peer.files.delivery` decides what is synced, and which rights the files get.
 """
 
@@ -24,7 +25,7 @@ import hashlib
 import os
 import threading
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import contextmanager, nullcontext, suppress
+from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from functools import partial
 from itertools import chain, takewhile
 from pathlib import Path
@@ -80,12 +81,14 @@ from peer.files.volume import NO_ROOM, volume_at
 from tracker_raft.errors import BadRequest, Damaged, LocalError, NotFound
 from tracker_raft.protocol.failure_phrases import NO_SPACE
 from tracker_raft.support.system import real_time as time
+from tracker_raft.support.system.late_imports import LATE_IMPORT
 from tracker_raft.support.system.stopping import finishing
 from tracker_raft.support.system.syscalls import release, reserve
 
 if TYPE_CHECKING:
     from peer.files.carrying import Carried
     from peer.files.inventory import Inventory
+    from peer.files.live import Live
     from peer.files.written import WrittenVersions
 
 FEW_FILES = 1000
@@ -121,6 +124,7 @@ class PieceFiles(Movable):
         written: WrittenVersions | None = None,
         relay: Relay | None = None,
         inventory: Inventory | None = None,
+        live: Live | None = None,
     ) -> None:
         """Create the partial, which holds the pieces until the end, or resume that of an earlier
         fetch.
@@ -133,7 +137,8 @@ class PieceFiles(Movable):
         ``sparse`` reserves no space, because few pieces may arrive. ``verify`` makes :meth:`finish`
         hash all files again. ``written`` is the record of a follower, which replaces only its own
         files. ``relay`` brings the partial of another version, and takes this one at the end.
-        ``inventory`` knows the files at the destination, and learns the new ones.
+        ``inventory`` knows the files at the destination, and learns the new ones. ``live`` is
+        given for a live version.
 
         Raises :class:`LocalError`, or :class:`BadRequest` for ``include``. No new file is left
         then.
@@ -152,7 +157,7 @@ class PieceFiles(Movable):
             self._beside = Ranges(*self.selected.pieces.gaps(0, manifest.pieces.count))
         self._sparse, self._relay = sparse, relay or Relay()
         self._tree = manifest.kind is Kind.TREE
-        self._verifies_all = verify
+        self._verifies_all, self._live = verify, live
         self._files = OpenFiles(open_files_max, self._close_file)
         self._close_error: OSError | None = None
         self._lock = threading.Lock()
@@ -178,10 +183,13 @@ class PieceFiles(Movable):
             durable=durable,
             written=written,
             inventory=inventory,
+            live=live,
         )
         with explained(f"write {destination}"):
             self._delivery.begin(partial(self._raise_if, stopped))
         self.inventory = self._delivery.inventory
+        if live is not None and live.edited:
+            self.selected = live.without(manifest, self.selected, live.edited)
         self.arriving = self._target.selected
         """The part of :attr:`selected` that goes into the partial."""
         self._staying = self.selected.pieces.minus(self.arriving.pieces)
@@ -369,7 +377,10 @@ class PieceFiles(Movable):
 
         Raises :class:`Damaged` if the file is gone.
         """
-        is_large = self.manifest.files[file].size > self.manifest.piece_bytes
+        entry = self.manifest.files[file]
+        if self._live is not None and self._live.leaves_out(entry.path):
+            raise NotFound(f"{entry.path} is not here")
+        is_large = entry.size > self.manifest.piece_bytes
         with self._gate or nullcontext():
             is_moving = self._is_sealed and self._finished_ns is None
             if is_large and not self._is_beside(file) and not is_moving:
@@ -426,17 +437,19 @@ class PieceFiles(Movable):
         verifying: Callable[[], object] = lambda: None,
         confirm: Callable[[], object] = lambda: None,
     ) -> None:
-        """Verify the content and give it its final name. Every wanted piece must be present.
-        ``verifying`` is called before each piece is hashed, and ``confirm`` once all are. Both may
-        raise.
+        """Verify the content and give it its final name. Every wanted piece must be present, unless
+        it :meth:`can_finish_in_part`. ``verifying`` is called before each piece is hashed, and
+        ``confirm`` once all are. Both may raise.
 
         Raises :class:`PartialChanged` and :class:`LocalError`; the partial then still exists, and
         the error names it.
         """
         failpoints.reach("finish.begun")
         try:
-            with explained(f"write {self.destination}"):
+            with explained(f"write {self.destination}"), ExitStack() as ends:
                 self._end_writing()
+                if self._live is not None and (lacking := self._lacking_files()):
+                    self._leave_out(self._live, lacking, ends)
                 self._delivery.sync_ahead()
                 self._verify(verifying)
                 if self._is_staged:
@@ -447,6 +460,37 @@ class PieceFiles(Movable):
             raise
         except LocalError as error:
             raise LocalError(f"{error.message}{self.what_is_kept()}") from error
+
+    def can_finish_in_part(self) -> bool:
+        """Return whether this is a live version of which some selected file is complete."""
+        if self._live is None or not (have := self.verified).count:
+            return False
+        runs = map(self.manifest.pieces.pieces_of, self.selected.files)
+        return any(run.count and not have.gaps(run.first, run.end) for run in runs)
+
+    def _lacking_files(self) -> list[int]:
+        have, pieces_of = self.verified, self.manifest.pieces.pieces_of
+        if not self.arriving.pieces.minus(have).count:
+            return []
+        runs = ((file, pieces_of(file)) for file in self.arriving.files)
+        return [file for file, run in runs if run.count and have.gaps(run.first, run.end)]
+
+    def _leave_out(self, live: Live, lacking: list[int], ends: ExitStack) -> None:
+        """Narrow the delivery to the complete files. The pieces of the others stay for the next
+        fetch, once ``ends`` is closed."""
+        with LATE_IMPORT:
+            from peer.files.unfinished import Unfinished  # most fetches lack nothing
+        manifest, have, pieces_of = self.manifest, self.verified, self.manifest.pieces.pieces_of
+        self._release_space()
+        live.missing = {manifest.files[file].path for file in lacking}
+        begun = [n for n in lacking if have.within(pieces_of(n).first, pieces_of(n).end)]
+        if begun:
+            ends.callback(self._relay.keep, self.part, manifest, Ranges(), None)
+            ends.callback(Unfinished(self._partial, manifest, begun).put_back)
+        self.selected = live.without(manifest, self.selected, live.missing)
+        self.arriving = live.without(manifest, self.arriving, live.missing)
+        for one in {self._partial, self._target}:
+            one.narrow(self.arriving)
 
     def _end_writing(self) -> None:
         """Close the files. A network volume may report a failed write only then, and may not move

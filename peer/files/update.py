@@ -10,6 +10,8 @@ Rules
 * What changes at one moment without this module still does, in the smallest step that can do it
   (:mod:`peer.files.steps`). If that step replaces a directory, the files that stay in it get
   hard links in the partial. Where that is impossible they are copied.
+* In a live version, each difference has its own step. The files that were given up, and those that
+  a follower's user has edited, are no differences (:mod:`peer.files.live`).
 * A copy of an unchanged file keeps its modification time. A changed file gets that of its arrival.
 * No file of the destination is ever opened for writing.
 """
@@ -43,6 +45,7 @@ from peer.files.survey import Survey
 from peer.files.volume import NO_ROOM, shows_executables, takes_links
 
 if TYPE_CHECKING:
+    from peer.files.live import Live
     from peer.files.written import WrittenVersions
 
 UPSETS_MAX: Final = 2
@@ -67,9 +70,10 @@ class Update:
         include: Sequence[str],
         written: WrittenVersions | None,
         by_file: bool,
+        live: Live | None = None,
     ) -> None:
         self._inventory, self._partial, self._manifest = inventory, partial, manifest
-        self._include, self._written = include, written
+        self._include, self._written, self._live = include, written, live
         self._top, self._selected = partial.final, partial.selected
         self._is_tree = manifest.kind is Kind.TREE
         self._files = {manifest.files[number].path for number in self._selected.files}
@@ -79,13 +83,14 @@ class Update:
             *(partial, self._wanted, self._directories),
             include=include,
             written=written,
-            by_file=by_file,
+            by_file=by_file or live is not None,
         )
         self.staying: set[str] = set()
         """The files that are left out of the partial."""
         self.arriving: set[str] = set()
         """The other files, once the partial is complete."""
         self.linked: list[str] = []
+        self._held: set[str] = set()
         self.steps = Steps([], set())
         self.only_step: str | None = None
         """The step in which a follower changes everything, or None if it must merge."""
@@ -107,7 +112,11 @@ class Update:
                 self.staying -= moved
             elif self._partial.volume.owner != 0:  # only root may link any user's file
                 self.staying -= moved & found.of_others
-        return self._selection_of(first.differences.paths | (self._files - self.staying))
+        others = self._files - self.staying - self._left_out()
+        return self._selection_of(first.differences.paths | others)
+
+    def _left_out(self) -> set[str]:
+        return set() if self._live is None else self._live.missing | self._live.edited
 
     def _selection_of(self, paths: set[str]) -> FileSelection:
         manifest, pieces = self._manifest, Ranges()
@@ -123,7 +132,7 @@ class Update:
         """Give ``found`` the pieces of the old files that do not stay. A follower must hash those
         before it destroys them, and need not do it again."""
         stamps, extra = self._first.found.files, self._first.extra
-        paths = stamps.keys() - self.staying
+        paths = stamps.keys() - self.staying - self._left_out()
         others = {path for path in paths & extra if not self._is_replaced(path)}
         if sum(size_in(stamps[path]) for path in others) > READ_FACTOR * lacking_bytes:
             paths -= others
@@ -185,7 +194,20 @@ class Update:
         paths.update(extra, (one.path for one in self._selected.links if not self._has(one, found)))
         if not self._is_tree:
             paths.add("")
+        elif self._live is not None:
+            paths -= self._live.missing
+            self._live.edited = self._edits(paths - equal, found)
+            paths -= self._live.edited
         return Comparison(found, equal, extra, Differences(paths))
+
+    def _edits(self, differing: set[str], found: Survey) -> set[str]:
+        """Return the entries that a follower leaves as its user has changed them. Those that the
+        user has changed during the download count too, because the partial lacks them."""
+        if (written := self._written) is None:
+            return set()
+        wanted = differing & self._wanted
+        edits = {x for x in wanted if found.has(x) and written.owner_has_left(x, self._manifest)}
+        return edits | (wanted - self._held) if self._held else edits
 
     @cached_property
     def _by_mode(self) -> bool:
@@ -208,10 +230,10 @@ class Update:
 
         Raises :class:`PartialChanged` if the partial lacks something that differs by now.
         """
-        self._last = last = self._compare(manifest, self._survey(), on_piece, surely=True)
         held = self._partial.selected
         self._held = {manifest.files[number].path for number in held.files}
         self._held.update(self._partial.directories, (link.path for link in held.links), [""])
+        self._last = last = self._compare(manifest, self._survey(), on_piece, surely=True)
         if lacking := (last.differences.paths & self._wanted) - self._held:
             raise self._upset(min(lacking))
         steps, self.only_step = self._planner.plan(last, is_complete=True)
@@ -222,12 +244,13 @@ class Update:
         for directory in directories:
             if directory not in self._held:
                 self._partial.make_directory(directory)
-        unchanged = self._files - last.differences.paths
+        files = self._files - self._left_out()
+        unchanged = files - last.differences.paths
         moved = self._files_in(replaced, unchanged)
         for path in (unchanged & self._held) - moved:
             os.unlink(self._partial.path_of(path))
         self.staying = unchanged - (moved & self._held)
-        self.arriving = self._files - self.staying
+        self.arriving = files - self.staying
         for path in sorted(moved - self._held):
             self._link(path)
         self._keep_symlinks_and_directories(replaced)

@@ -3,6 +3,10 @@
 The record is a directory of manifests in the user's state, so the destination holds nothing extra.
 A version is recorded before its first file moves. A lost record loses no file: what is not
 recognised counts as the user's.
+
+A follower of live versions adds the file ``settled`` (:mod:`peer.files.settled`). Without that
+file, a record with a single manifest says that this version was delivered. Where files have not
+arrived, small manifests list the older entries that are still at their paths.
 """
 
 from __future__ import annotations
@@ -14,7 +18,7 @@ import shutil
 import stat
 import time
 from bisect import bisect_left
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from functools import cached_property
 from pathlib import Path
@@ -23,6 +27,7 @@ from typing import Final
 from peer.content.manifest import FileEntry, Manifest, Symlink, content_id, decode, parents_of
 from peer.files.destination import folded
 from peer.files.inventory import Inventory
+from peer.files.settled import Settled, remnant
 from tracker_raft.errors import P2PError
 from tracker_raft.support.system import forks, locks
 from tracker_raft.support.system.own_files import write_whole
@@ -69,6 +74,9 @@ class WrittenVersions:
     def __init__(self, destination: Path) -> None:
         self._directory = record_directory(destination)
         self.manifests: dict[bytes, Manifest] = {}
+        self._settled: Settled | None = None
+        self._is_saved = True
+        """Whether the last write of :attr:`settled` has succeeded."""
 
     def load(self) -> None:
         """Load the versions that other processes have recorded for this destination."""
@@ -78,18 +86,50 @@ class WrittenVersions:
                 encoded = file.read_bytes()
                 if (content := content_id(encoded)) not in self.manifests:
                     self.manifests[content] = decode(encoded)
+        if self._directory is not None and self._settled is None:
+            with suppress(OSError):
+                self._settled = Settled.decode((self._directory / "settled").read_bytes())
 
     def add(self, manifest: Manifest) -> bytes:
         """Record a version, and return its content id."""
         self.manifests[content := manifest.id] = manifest
+        self._write(f"{content.hex()}.manifest", manifest, replaces=False)
+        return content
+
+    def _write(self, name: str, value: Manifest | Settled, *, replaces: bool) -> bool:
         if self._directory is not None:
             try:
                 self._directory.mkdir(0o700, parents=True, exist_ok=True)
-                if not (file := self._directory / f"{content.hex()}.manifest").exists():
-                    write_whole(file, manifest.encode())
+                if replaces or not (self._directory / name).exists():
+                    write_whole(self._directory / name, value.encode())
             except (OSError, P2PError) as error:
                 _log.warning("cannot record what follow wrote: %s; old files may stay", error)
-        return content
+                return False
+        return True
+
+    @property
+    def settled(self) -> Settled:
+        """The last finished delivery."""
+        if self._settled is not None:
+            return self._settled
+        return Settled(next(iter(self.manifests))) if len(self.manifests) == 1 else Settled()
+
+    def pin(self) -> None:
+        """Record :attr:`settled` as it is, so that the versions that are added do not change it."""
+        if self._settled is None:
+            self._settled = self.settled
+            self._is_saved = self._write("settled", self._settled, replaces=True)
+
+    def owner_has_left(self, path: str, new: Manifest) -> bool:
+        """Return whether ``new`` has the file or symlink at ``path`` that the follower has brought
+        there, and no killed delivery may have brought another. What differs there is an edit."""
+        settled, entry = self.settled, _entry_at(new, path)
+        if entry is None or path in settled.behind or settled.content not in self.manifests:
+            return False
+        if _entry_at(self.manifests[settled.content], path) != entry:
+            return False
+        others = (one for one in self.manifests.values() if _entry_at(one, path) != entry)
+        return not any(is_listed(one, path) for one in others)
 
     def lists(self, path: str) -> bool:
         """Return whether a recorded version has an entry at ``path``. It reads no file."""
@@ -97,11 +137,29 @@ class WrittenVersions:
 
     def keep_only(self, manifest: Manifest) -> None:
         """Record that no file of another version is left."""
+        self._drop_others({self.add(manifest)})
+        if self._settled is not None and self._directory is not None:
+            with suppress(OSError):
+                (self._directory / "settled").unlink()
+        self._settled = None
+
+    def settle(self, manifest: Manifest, missing: Collection[str]) -> None:
+        """Record that a live version was delivered, except for the files ``missing``."""
+        behind = frozenset(x for x in missing if not self.owner_has_left(x, manifest))
         content = self.add(manifest)
-        for other in self.manifests.keys() - {content}:  # an inventory shares the dictionary
+        others = [one for key, one in self.manifests.items() if key != content and behind]
+        left = {self.add(one) for old in others if (one := remnant(old, behind)) is not None}
+        if (settled := Settled(content, behind)) != self._settled or not self._is_saved:
+            self._settled = settled
+            self._is_saved = self._write("settled", settled, replaces=True)
+        self._drop_others({content, *left})
+
+    def _drop_others(self, contents: set[bytes]) -> None:
+        for other in self.manifests.keys() - contents:  # an inventory shares the dictionary
             self.manifests.pop(other, None)
+        stems = {content.hex() for content in contents}
         for file in self._files():
-            if file.stem != content.hex():
+            if file.stem not in stems:
                 with suppress(OSError):
                     file.unlink()
 
@@ -137,6 +195,13 @@ def is_listed(manifest: Manifest, path: str) -> bool:
     if manifest.number_of(path) is not None or _first_from(manifest.links, path) == path:
         return True
     return _is_directory(manifest, path)
+
+
+def _entry_at(manifest: Manifest, path: str) -> FileEntry | Symlink | None:
+    if (number := manifest.number_of(path)) is not None:
+        return manifest.files[number]
+    links, at = manifest.links, bisect_left(manifest.links, path, key=_path_of)
+    return links[at] if at < len(links) and links[at].path == path else None
 
 
 def _is_directory(manifest: Manifest, path: str) -> bool:

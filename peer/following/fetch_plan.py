@@ -9,6 +9,8 @@ Rules
 * After a fetch that was given up, or that has brought another version, it looks again at once.
 * Otherwise it waits for a change. It also looks after a pause if a fetch has failed, or if the
   change would go unnoticed, as that of a link or an origin does.
+* A live version is fetched again while the destination lacks some of its files. It is delivered
+  again when one arrives that nobody had served.
 * An origin is read once. After a failure the pause doubles, because the origin may be large.
 """
 
@@ -71,6 +73,10 @@ class State(NamedTuple):
     read: tuple[str, bytes] | None = None
     """The URL and the draft of the origin, if the follower has its files."""
     backoff: Backoff = Backoff()
+    missing: tuple[str, ...] = ()
+    """The files of a live version that nobody has served."""
+    has_lost: bool = False
+    """Whether the user has deleted a file of a live version."""
 
 
 def next_action(state: State, now_s: float) -> Action:
@@ -87,7 +93,8 @@ def next_action(state: State, now_s: float) -> Action:
 
 
 def wants(state: State, record: FileRecord) -> bool:
-    return state.must_announce or _is_new(state, record)
+    lacks_files = bool(state.missing) or state.has_lost
+    return state.must_announce or lacks_files or _is_new(state, record)
 
 
 def looked(state: State, meaning: Meaning | None) -> State:
@@ -110,7 +117,9 @@ def failed(state: State, now_s: float) -> State:
     return state._replace(has_tried=True, backoff=backoff)
 
 
-def arrived(state: State, got: FileRecord, origin: Origin | None = None) -> tuple[State, bool]:
+def arrived(
+    state: State, got: FileRecord, origin: Origin | None = None, missing: tuple[str, ...] = ()
+) -> tuple[State, bool]:
     """Return the state after a fetch, and whether to deliver ``got``. ``origin`` is the name's
     origin after it was read."""
     assert state.meaning is not None
@@ -118,8 +127,8 @@ def arrived(state: State, got: FileRecord, origin: Origin | None = None) -> tupl
     if wanted is not None and wanted.content != got.content:  # the link has just moved
         return looked(state._replace(has=None), None), False
     read = None if origin is None else (origin.url, origin.draft)
-    after = State(got, False, state.meaning, True, state.told, read)
-    return after, _is_new(state, got)
+    after = State(got, False, state.meaning, True, state.told, read, missing=missing)
+    return after, _is_new(state, got) or not {*missing}.issuperset(state.missing)
 
 
 def _is_due(state: State, origin: Origin, now_s: float) -> bool:

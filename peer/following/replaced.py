@@ -62,7 +62,8 @@ class ReplacedInPlace:
         for place in {self._place, fetched.path} - self._noted:
             self._noted.add(place)
             note_followed(place)
-        remove_leftovers(fetched.path)  # no fetch will resume them
+        if not fetched.missing:
+            remove_leftovers(fetched.path)  # no fetch will resume them
         return fetched
 
     def reopen(self, kept: KeptVersion, stop: Cancel) -> Fetched:

@@ -7,8 +7,10 @@ from collections.abc import Callable, Generator, Iterator
 from contextlib import closing, suppress
 from dataclasses import replace
 from functools import partial
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
+from peer.fetching.followed import lacks_entries
+from peer.fetching.live_versions import not_served
 from peer.fetching.source_errors import SourceFailed
 from peer.files.leftovers import Relay
 from peer.following import fetch_plan
@@ -25,6 +27,10 @@ from tracker_raft.client import TrackerClient
 from tracker_raft.errors import BadRequest, LocalError, NotTrusted, P2PError
 from tracker_raft.protocol.commands import PIECE_BYTES_MIN, ContentId, FileRecord
 from tracker_raft.support.system import real_time as time
+
+DELETED_S: Final = 10.0, 200
+"""The interval at which a follower looks for deleted files of a live version. It is also at least
+this multiple of the time that a look takes."""
 
 
 class Failure(NamedTuple):
@@ -55,6 +61,10 @@ class Versions:
         self._usual = FetchRequest(
             options.name, DownloadOptions(), options.dest, link=options.link, seed=options.seed
         )
+        self._destinations = fetcher.destinations
+        self._live: Fetched | None = None
+        """The live version whose deleted files must return."""
+        self._deleted_due_s = 0.0
         self._served: bytes | None = None
         self._busy_s = time.monotonic()
         """The time at which the follower last did more than look and wait."""
@@ -67,6 +77,8 @@ class Versions:
         else:
             began_alone = last.record is not None and last.binding_age_s is not None
             self._state = State(last.record or self._stand_in(last), options.seed and began_alone)
+            self._state = self._state._replace(missing=last.missing)
+            self._has(last)
             self._pace.delivered.append(last.content)
         with closing(self._looks):
             while not options.offline and not self._stop.is_set():
@@ -94,15 +106,33 @@ class Versions:
                 self._state = fetch_plan.looked(state, found)
             case Action.FETCH, Meaning() as meaning:
                 yield from self._get(meaning)
-                self._busy_s = time.monotonic()
+                if not state.missing or self._state.has != state.has:  # else it was a retry
+                    self._busy_s = time.monotonic()
             case Action.TELL, Meaning(record):
                 self._state, self._busy_s = fetch_plan.told(state), time.monotonic()
                 if on_wait is not None:
                     on_wait(record and replace(record, tags=(), unseeded_ms=0))
             case _:
                 quiet_s = time.monotonic() - self._busy_s
-                self._looks.wait(quiet_s, is_limited=action is Action.PAUSE)
+                if action is Action.WAIT and self._live is not None:
+                    self._looks.wait(DELETED_S[0], is_limited=True)
+                    state = state._replace(has_lost=self._has_lost(self._live))
+                else:
+                    self._looks.wait(quiet_s, is_limited=action is Action.PAUSE)
                 self._state = fetch_plan.looked(state, None)
+
+    def _has(self, fetched: Fetched) -> None:
+        self._live = fetched if fetched.record is not None and fetched.record.is_live else None
+        self._deleted_due_s = time.monotonic() + DELETED_S[0]
+
+    def _has_lost(self, live: Fetched) -> bool:
+        """A folder that has gone as a whole stays away until the next version."""
+        if (began_s := time.monotonic()) < self._deleted_due_s or not live.path.is_dir():
+            return False
+        manifest = self._destinations.delivered(live.path, live.content)
+        has_lost = manifest is not None and lacks_entries(manifest, live.path)
+        self._deleted_due_s = began_s + DELETED_S[1] * (time.monotonic() - began_s)
+        return has_lost
 
     def _get(self, meaning: Meaning) -> Iterator[Fetched | Failure]:
         options, wanted, self._served = self._options, meaning.record, None
@@ -129,10 +159,13 @@ class Versions:
         self._pace.finished(fetched.content, superseded.present)
         self._served, origin = record.content, None if wanted else self._looks.origin()
         record = replace(wanted, content=fetched.content) if wanted else self._published(fetched)
-        self._state, is_new = fetch_plan.arrived(self._state, record, origin)
+        self._state, is_new = fetch_plan.arrived(self._state, record, origin, fetched.missing)
+        self._has(fetched)
         if is_new:
             options.on_version(record)
             yield fetched
+        if fetched.missing:
+            yield Failure(record, not_served(fetched, remedy=False))
 
     def _request(self, meaning: Meaning, key: bytes, watch: CancelWhenSuperseded) -> FetchRequest:
         options, record = self._options, meaning.record

@@ -58,6 +58,9 @@ def of_fetched(fetched: Fetched) -> dict[str, Any]:
         del value["binding_age_s"]
     if fetched.tag_version is None:
         del value["tag_version"]
+    for key in ("missing", "edited"):  # only a follower of a live version has any
+        if not value[key]:
+            del value[key]
     return {"event": DONE, **value}
 
 

@@ -56,6 +56,10 @@ class NothingArrives(AgentFailed):
     """The agent has received nothing for as long as the caller waits."""
 
 
+class _LacksFiles(AgentFailed):
+    """The agent needs all files of a live version, and nobody serves some of them."""
+
+
 class AgentFetch:
     """One fetch that lets the agent download a content, and then copies it from the store. Call
     :meth:`run` once.
@@ -112,7 +116,7 @@ class AgentFetch:
         except AgentFailed as error:
             if wanted.link:
                 _log.warning("fetching a copy without the agent, nothing is hard-linked: %s", error)
-            elif self._bytes_done or not error.quiet:
+            elif not isinstance(error, _LacksFiles) and (self._bytes_done or not error.quiet):
                 _log.warning("fetching without the agent: %s", error)
         return self._direct(time.monotonic() - self._alive_at_s).run()
 
@@ -306,6 +310,7 @@ class AgentFetch:
     ) -> dict[str, Any]:
         """Report the progress of the agent, and return its last event. With ``until_begun``, the
         first event that counts a fetched piece ends the wait too."""
+        live, heard_s = self._wanted.options.live, time.monotonic()
         for event in told:
             self._check_stop()
             if event.get("event") == events.DONE:
@@ -332,6 +337,10 @@ class AgentFetch:
                 self._lacking = moment.lacking or self._lacking  # it outlasts another dial
             if now_s - self._alive_at_s > self._patience_s:
                 raise self._silence()
+            has_source = not (moment.bytes_total and moment.lacking)
+            if live is not None and live.has_waited(now_s - heard_s, has_source=has_source):
+                raise _LacksFiles(f"no peer has {moment.lacking}")
+            heard_s = now_s
             report(moment)
             if until_begun and moment.phase == "fetching" and moment.bytes_done:
                 return event
@@ -373,6 +382,7 @@ class AgentFetch:
             progress=early.note_copied if early else partial(self._step, "copying"),
             wait_for_files=early.wait_for_files if early else None,
             confirm=confirm,
+            live=wanted.options.live,
         )
 
     def _verify(self, store: ContentStore, size: int) -> None:

@@ -34,6 +34,7 @@ from peer.files.holes import write_sparse
 from peer.files.inventory import Inventory
 from peer.files.kept_rights import link_keeps_readers
 from peer.files.leftovers import for_this_user, give_way_after, make_room, room_taken
+from peer.files.live import Live
 from peer.files.open_files import write_all
 from peer.files.partial import OnKept, Partial
 from peer.files.removal import remove
@@ -84,6 +85,7 @@ def copy_out(
     inventory: Inventory | None = None,
     confirm: Callable[[], object] = lambda: None,
     wait_for_files: Callable[[], bool] | None = None,
+    live: Live | None = None,
 ) -> None:
     """Copy or link a stored content to ``destination``.
 
@@ -91,6 +93,7 @@ def copy_out(
     follower, which replaces only its own files. ``inventory`` knows the files at the destination.
     ``confirm`` is called before the final name is given, and may raise. ``wait_for_files`` is for a
     tree that still arrives: it returns True when more files may be there, and False once all are.
+    ``live`` is given for a live version.
     """
     manifest = scanned.manifest
     selected = select_files(manifest, include)
@@ -135,6 +138,7 @@ def copy_out(
             written=written,
             inventory=inventory,
             links=link,
+            live=live,
         )
         delivery.begin(_now_and_then(progress, 0, selected.size))
         files = sorted({*files}.intersection(partial.selected.files))

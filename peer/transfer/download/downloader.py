@@ -84,6 +84,7 @@ from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 if TYPE_CHECKING:
     from peer.files.inventory import Inventory
+    from peer.files.live import Live
     from peer.files.written import WrittenVersions
     from peer.transfer.delta.receiving import DeltaReceiver
 
@@ -124,6 +125,8 @@ class NoSource(Unavailable):
     code = "no_source"
     timed_out = False
     """Whether the stall timeout ended the fetch, so that a longer one may help."""
+    missing: tuple[str, ...] = ()
+    """The files that a live version lacks at its destination, if all the others have arrived."""
 
 
 class Cancelled(P2PError):
@@ -187,6 +190,8 @@ class DownloadOptions:
     """Brings the partial of the version that was given up for this one, and takes this one's."""
     inventory: Inventory | None = None
     """What is known about the files at the destination. It learns the new ones."""
+    live: Live | None = None
+    """It is given for a live version, and learns which files are left out."""
 
 
 DEFAULTS = DownloadOptions()
@@ -299,7 +304,7 @@ class Download:
         )
         self._counters = counters or FetchCounters()
         self._stalled_s = self._reported_at_s = self._rate_bytes_s = 0.0
-        self._checking = self._is_starved = False
+        self._checking = self._is_starved = self._has_a_file = False
         self._active_at_s = -math.inf
         self._hopeless_since_s: float | None = None
 
@@ -362,6 +367,9 @@ class Download:
             self.describe(bytearray(encoded))
         elif known := manifest_to_repair(self._options.local, self.content):
             self.describe(bytearray(known))
+        elif self._options.live is not None:  # the destination may lack only a file of this version
+            for one in (one for one in self._options.earlier if one.id == self.content):
+                self.describe(Rebuilt(one, one, 0.0))
         try:
             try:
                 with suppress(Closing):  # the download has failed, and _supervise raises why
@@ -565,6 +573,7 @@ class Download:
                 written=self._options.written,
                 relay=self._options.relay if self._source is None else None,
                 inventory=self._options.inventory,
+                live=self._options.live,
             )
         except P2PError as error:
             self.fail(error)
@@ -669,7 +678,8 @@ class Download:
 
     def _supervise(self, gain: RateMeter, travel: RateMeter) -> None:
         """Start connections, report progress and check time limits until every needed piece is
-        verified. Raises the error that ended the download."""
+        verified, or a live version must do without the rest. Raises the error that ended the
+        download."""
         alive_at_s = self._reported_at_s = turned_at_s = time.monotonic()
         alive_at_s -= self._options.silent_s
         payload_bytes, busy_s, outlook = 0, 0.0, Outlook.SOURCE
@@ -695,7 +705,7 @@ class Download:
             if outlook is Outlook.BUSY:
                 busy_s += min(now_s - turned_at_s, TURN_S_MAX)
                 alive_at_s = self._active_at_s = now_s
-            turned_at_s = now_s
+            passed_s, turned_at_s = min(now_s - turned_at_s, TURN_S_MAX), now_s
             if done or now_s - self._reported_at_s >= TICK_S:
                 self._reported_at_s = now_s
                 self._rate_bytes_s = travel.update(now_s, travelled)
@@ -715,10 +725,26 @@ class Download:
             self._check_deadline(now_s)
             if busy_s > BUSY_STALLS * self._limits.stall_timeout_s:
                 raise Busy(f"the peers stay busy, so try later: {self._what_is_missing(busy_s)}")
-            if hopeless or now_s - alive_at_s > self._limits.stall_timeout_s:
+            is_stalled = now_s - alive_at_s > self._limits.stall_timeout_s
+            if (live := self._options.live) is not None and self._can_finish_in_part():
+                if self._has_waited(live, passed_s) or is_stalled:
+                    return
+            elif hopeless or is_stalled:
                 error = NoSource(self._what_is_missing(now_s - alive_at_s))
                 error.timed_out = not hopeless
                 raise error
+
+    def _can_finish_in_part(self) -> bool:
+        if self.store is not None and not self._has_a_file:
+            self._has_a_file = self.store.can_finish_in_part()
+        return self._has_a_file
+
+    def _has_waited(self, live: Live, passed_s: float) -> bool:
+        with self.changed:
+            has_source, is_sure = self.expects_data or self._works(), self._peers.has_all_answers
+            if not has_source and self._copies is not None:  # peers may have only the duplicates
+                has_source = self._copies.request(0, self.pieces_max)
+        return live.has_waited(passed_s, has_source=has_source, is_sure=is_sure)
 
     def _look_and_wait(self) -> Outlook:
         """Connect to the peers that are needed now, and wait for an event or the next pass."""

@@ -50,12 +50,14 @@ class Copies:
             self._due.extend(due)
             self._loop.wake()
 
-    def request(self, first: int, end: int) -> None:
+    def request(self, first: int, end: int) -> bool:
         """Request these pieces from peers instead of waiting to copy them, unless an equal one is
-        here."""
+        here. Return whether any was held back."""
         with self._download.changed:
-            for start, stop in self._equal.give_up(first, end):
+            held_back = [*self._equal.give_up(first, end)]
+            for start, stop in held_back:
                 self._download.learned(start, stop - start)
+        return bool(held_back)
 
     def _step(self, now_s: float) -> float | None:
         if not self._due:

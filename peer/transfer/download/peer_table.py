@@ -325,12 +325,13 @@ class PeerTable(KnownPeers[DownloadConnection]):
     def has_answers(self) -> bool:
         """Whether some peer has said what it has, and so has each that is listed as complete. If
         they have nothing to send, that is no fault of the network."""
-
-        def has_said(entry: Entry) -> bool:
-            return entry.lacks or _is_greeted(entry)
-
         complete = (one for one in self if one.record.complete and not self.useless(one))
-        return any(map(has_said, self)) and all(map(has_said, complete))
+        return any(map(_has_said, self)) and all(map(_has_said, complete))
+
+    @property
+    def has_all_answers(self) -> bool:
+        """Whether each known peer has said what it has, or was given up."""
+        return all(_has_said(one) or self.useless(one) for one in self)
 
     def has_nothing(self, entry: Entry) -> bool:
         """Return whether pieces are missing, and a connected peer has none of them."""
@@ -494,6 +495,10 @@ class PeerTable(KnownPeers[DownloadConnection]):
 
     def __repr__(self) -> str:
         return f"<PeerTable {self.connected} of {len(self)} peers connected>"
+
+
+def _has_said(entry: Entry) -> bool:
+    return entry.lacks or _is_greeted(entry)
 
 
 def _is_greeted(entry: Entry) -> bool:

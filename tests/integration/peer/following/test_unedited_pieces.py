@@ -135,7 +135,7 @@ def test_a_start_hashes_only_what_the_fetch_has_not_recorded(files, top, hashed,
     monkeypatch.setattr("peer.files.inventory.show_writes", lambda *_: True)
     manifest = manifest_of(top)
     inventory = Inventory(top, manifests={manifest.id: manifest})
-    assert inventory.holds(manifest, lambda: None)
+    assert not any(inventory.absent_and_different(manifest, lambda: None, needs_all=True))
     inventory.save(manifest)
     (top / "top").write_text("longer")
     files.turn_to(manifest)

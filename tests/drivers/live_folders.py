@@ -1,0 +1,80 @@
+"""An owner whose live versions a test dictates, and a colleague who fetches them."""
+
+import shutil
+from contextlib import ExitStack, contextmanager
+
+import pytest
+from edited_trees import published
+from fleet.agent_world import running_agent, socket_directory
+from machine_client import MachineClient
+from peer_world import QUICK, small_pieces
+from store_driver import PIECE
+
+from peer import Peer
+from peer.fetching import live_versions
+from peer.files import live
+from peer.files.scan import scan
+from peer.following import looks, versions
+from peer.transfer.download import downloader
+from peer.transfer.download.request import DownloadOptions, FetchRequest
+from tracker_raft.client.calls.publishing import publish_after
+from tracker_raft.protocol.commands import Publish
+from tracker_raft.protocol.meta import LIVE_KEY
+
+NAME = "lab"
+
+
+class Lab:
+    def __init__(self, top, ends, trackers):
+        self.top, self.ends, self.trackers = top, ends, trackers
+        self.ann, self.bob = self.peer(), self.peer()
+        self.copy, self._count = top / "box" / "copy", 0
+        self._serving = ends.enter_context(ExitStack())
+
+    def peer(self, agent=False):
+        return self.ends.enter_context(Peer(client=self.trackers, limits=QUICK, agent=agent))
+
+    def start_agent(self):
+        socket = self.ends.enter_context(socket_directory()) / "s"
+        self.ends.enter_context(running_agent(self.top / "store", self.trackers, socket))
+        self.bob = self.peer(agent=str(socket))
+
+    def publish(self, entries, *, withheld=(), is_live=True, piece_bytes=PIECE):
+        """Publish a tree as ``edited_trees.published`` describes it. Nobody serves the files
+        ``withheld``, nor any earlier version."""
+        self.leave()
+        self._count += 1
+        published(source := self.top / f"v{self._count}", entries)
+        manifest = scan(source, piece_bytes=piece_bytes).manifest
+        for path in withheld:
+            (source / path).write_text("")
+        own = scan(source, piece_bytes=piece_bytes)
+        self._serving.callback(shutil.rmtree, source)
+        self._serving.enter_context(self.ann.fetcher.sources.service.serving_some(manifest, own))
+        sizes = manifest.size, len(manifest.encode()), piece_bytes
+        mark = {"meta": f"{LIVE_KEY}=true"} if is_live else {"clear_meta": True}
+        operation = Publish(NAME, manifest.id, *sizes, replace=True, **mark)
+        return publish_after(self.trackers, operation, 0).file
+
+    def leave(self):
+        self._serving.close()
+
+    def follow(self, **options):
+        """Make one fetch of a follower."""
+        request = FetchRequest(NAME, DownloadOptions(), self.copy, follows=True, **options)
+        return self.bob.fetcher.fetch(request)
+
+    def update(self, **options):
+        return self.bob.fetch(NAME, self.copy, update=True, **options)
+
+
+@contextmanager
+def lab_in(top, trackers=None):
+    """A lab in which nobody waits for long."""
+    with pytest.MonkeyPatch.context() as patch, small_pieces(), ExitStack() as ends:
+        patch.setattr(live, "SURE_S", 0.0)
+        patch.setattr(live_versions, "WAIT_PART", 0.0)
+        patch.setattr(downloader, "TICK_S", 0.01)
+        patch.setattr(looks, "RETRY_S", 0.01)
+        patch.setattr(versions, "DELETED_S", (0.01, 0))
+        yield Lab(top, ends, trackers or MachineClient())

@@ -1,0 +1,256 @@
+"""If a test here fails, people cannot work in their copy of a live folder."""
+
+import os
+from contextlib import nullcontext
+
+import pytest
+from edited_trees import EDITS, LARGE, OLD, described, edited, inodes
+from live_folders import NAME, lab_in
+from store_driver import PIECE
+
+from peer import NoSource
+from peer.files import keeping
+from peer.files.destination import partials_at
+from peer.files.written import record_directory
+from tracker_raft.support.system import syscalls
+
+WORK = {"report": "one", "config": "ann", "tables/a": "1,2"}
+
+
+@pytest.fixture
+def lab(tmp_path):
+    with lab_in(tmp_path) as made:
+        yield made
+
+
+def directories(top):
+    return {".": top.stat().st_ino} | {x: n for x, n in inodes(top).items() if (top / x).is_dir()}
+
+
+@pytest.mark.parametrize("way", ["follow", "update"])
+@pytest.mark.parametrize("edit", EDITS)
+def test_the_directories_of_both_versions_stay(lab, way, edit):
+    lab.publish(OLD)
+    getattr(lab, way)()
+    before = directories(lab.copy)
+    lab.publish(new := edited(OLD, EDITS[edit]))
+    getattr(lab, way)()
+    after = directories(lab.copy)
+    assert described(lab.copy) == new
+    assert {x: n for x, n in before.items() if x in after}.items() <= after.items()
+    assert os.listdir(lab.copy.parent) == ["copy"]  # noqa: PTH208
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("way", ["follow", "update"])
+@pytest.mark.parametrize("link", [False, True])
+def test_the_directories_stay_if_an_agent_brings_the_files(lab, way, link):
+    lab.start_agent()
+    lab.copy.mkdir(parents=True)
+    top = directories(lab.copy)
+    lab.publish(OLD)
+    assert getattr(lab, way)(link=link).by_agent
+    before = directories(lab.copy)
+    lab.publish(new := edited(OLD, EDITS["two far apart"]))
+    getattr(lab, way)(link=link)
+    assert described(lab.copy) == new
+    assert directories(lab.copy) == before | top
+
+
+def save_by_rename(place):
+    place.with_name("draft").write_text("bob")
+    place.with_name("draft").replace(place)
+
+
+def make_symlink(place):
+    place.unlink()
+    place.symlink_to("report")
+
+
+@pytest.mark.parametrize(
+    ("change", "left"),
+    [
+        (lambda place: place.write_text("bob"), "bob"),
+        (save_by_rename, "bob"),
+        (make_symlink, "->report"),
+    ],
+)
+def test_an_edit_stays_until_the_owner_changes_that_file(lab, change, left):
+    lab.publish(WORK)
+    lab.follow()
+    change(lab.copy / "config")
+    lab.publish(second := WORK | {"report": "two"})
+    assert lab.follow().edited == ("config",)
+    assert described(lab.copy) == second | {"config": left}
+    lab.publish(third := second | {"config": "new"})
+    assert lab.follow().edited == ()
+    assert described(lab.copy) == third | {"config.kept": left}
+
+
+def test_a_changed_mode_stays_too(lab):
+    lab.publish(WORK)
+    lab.follow()
+    (lab.copy / "config").chmod(0o755)
+    lab.publish(second := WORK | {"report": "two"})
+    lab.follow()
+    assert described(lab.copy) == second | {"config": "#!ann"}
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("link", [False, True])
+def test_an_edit_stays_if_an_agent_brings_the_files(lab, link):
+    lab.start_agent()
+    lab.publish(WORK)
+    lab.follow(link=link)
+    save_by_rename(lab.copy / "config")
+    lab.publish(second := WORK | {"report": "two"})
+    assert lab.follow(link=link).edited == ("config",)
+    assert described(lab.copy) == second | {"config": "bob"}
+
+
+def test_an_edit_outlasts_a_restart_while_the_owner_is_away(lab):
+    lab.publish(WORK)
+    lab.follow()
+    (lab.copy / "config").write_text("bob")
+    lab.leave()
+    lab.bob = lab.peer()
+    fetched = lab.follow()
+    assert (fetched.already_there, fetched.edited, fetched.missing) == (True, ("config",), ())
+    assert described(lab.copy) == WORK | {"config": "bob"}
+
+
+def test_the_record_of_a_whole_version_tells_an_edit_too(lab):
+    lab.publish(WORK, is_live=False)
+    lab.follow()
+    assert not (record_directory(lab.copy) / "settled").exists(), "as release 0.9.0 leaves it"
+    (lab.copy / "config").write_text("bob")
+    lab.publish(second := WORK | {"report": "two"})
+    lab.bob = lab.peer()
+    lab.follow()
+    assert described(lab.copy) == second | {"config": "bob"}
+
+
+@pytest.mark.parametrize("second", [WORK, WORK | {"report": "two"}], ids=["same", "newer"])
+def test_without_a_record_the_file_of_the_owner_wins(lab, second):
+    lab.publish(WORK)
+    lab.update()
+    (lab.copy / "config").write_text("bob")
+    lab.publish(second)
+    lab.follow()
+    assert described(lab.copy).items() >= (second | {"config.kept": "bob"}).items()
+
+
+def test_a_version_that_is_not_live_sets_every_edit_aside(lab):
+    lab.publish(WORK)
+    lab.follow()
+    (lab.copy / "config").write_text("bob")
+    lab.publish(second := WORK | {"report": "two"}, is_live=False)
+    lab.follow()
+    assert described(lab.copy) == second | {"config.kept": "bob"}
+
+
+def test_an_update_makes_the_copy_equal(lab):
+    lab.publish(WORK)
+    lab.update()
+    (lab.copy / "config").write_text("bob")
+    (lab.copy / "tables/own").write_text("bob")
+    lab.publish(second := WORK | {"report": "two"})
+    lab.update()
+    assert described(lab.copy) == second
+
+
+@pytest.mark.parametrize("by_agent", [False, pytest.param(True, marks=pytest.mark.full)])
+def test_a_first_fetch_delivers_the_rest_and_names_the_file_that_nobody_serves(lab, by_agent):
+    if by_agent:
+        lab.start_agent()
+    lab.publish(WORK, withheld=["config"])
+    with pytest.raises(NoSource, match=r"no peer has 'config'.*--update") as caught:
+        lab.bob.fetch(NAME, lab.copy)
+    assert caught.value.missing == ("config",)
+    assert described(lab.copy) == edited(WORK, {"config": ...})
+    lab.publish(WORK)
+    lab.update()
+    assert described(lab.copy) == WORK
+
+
+@pytest.mark.parametrize("withheld", ["copy", "original"])
+def test_a_file_arrives_although_nobody_serves_its_twin(lab, withheld):
+    twins = {"copy": LARGE[: 2 * PIECE], "original": LARGE[: 2 * PIECE], "other": "o"}
+    lab.publish(twins, withheld=[withheld], piece_bytes=2 * PIECE)
+    assert lab.follow().missing == ()
+    assert described(lab.copy) == twins
+
+
+def test_an_update_leaves_the_old_state_of_a_file_that_nobody_serves(lab):
+    lab.publish(WORK)
+    lab.update()
+    lab.publish({"report": "two", "config": "new"}, withheld=["config"])
+    with pytest.raises(NoSource, match="'config'"):
+        lab.update()
+    assert described(lab.copy) == {"report": "two", "config": "ann"}
+
+
+@pytest.mark.parametrize("by_id", [False, True])
+def test_any_other_version_arrives_whole_or_not_at_all(lab, by_id):
+    record = lab.publish(WORK, withheld=["config"], is_live=by_id)
+    with pytest.raises(NoSource) as caught:
+        lab.bob.fetch(record.content if by_id else NAME, lab.copy, stall_timeout_s=0.2)
+    assert (caught.value.missing, lab.copy.exists()) == ((), False)
+
+
+def test_a_file_that_arrives_late_replaces_its_old_state_without_a_copy(lab):
+    lab.publish(WORK)
+    lab.follow()
+    for text in ("two", "three"):
+        lab.publish(last := WORK | {"report": text, "config": "new"}, withheld=["config"])
+        lab.bob = lab.peer()
+        assert lab.follow().missing == ("config",)
+        assert described(lab.copy) == last | {"config": "ann"}
+    lab.publish(last)
+    assert lab.follow().missing == ()
+    assert described(lab.copy) == last
+    assert len([*record_directory(lab.copy).glob("*.manifest")]) == 1
+
+
+@pytest.mark.parametrize("way", ["follow", "update"])
+def test_the_pieces_of_an_unfinished_file_stay_for_the_next_fetch(lab, way):
+    lab.publish(WORK | {"longer": LARGE})
+    getattr(lab, way)()
+    lab.publish(WORK | {"longer": LARGE + "more"}, withheld=["longer"])
+    with pytest.raises(NoSource) if way == "update" else nullcontext():
+        getattr(lab, way)()
+    (part,) = partials_at(lab.copy)
+    assert (part / "longer").read_text()[: 3 * PIECE] == LARGE
+
+
+@pytest.mark.parametrize("is_live", [True, False])
+@pytest.mark.parametrize("save", [lambda place: place.write_text("bob"), save_by_rename])
+@pytest.mark.parametrize(
+    ("edit", "left"),
+    [({"config": "new"}, {"config.kept": "bob"}), ({"config": ...}, {"config": "bob"})],
+)
+def test_a_save_just_before_the_rename_is_not_lost(lab, monkeypatch, is_live, save, edit, left):
+    lab.publish(WORK, is_live=is_live)
+    lab.follow()
+    (lab.copy / "own").write_text("own")  # so that no version is exchanged as a whole
+    rename, saves, place = syscalls.rename_with_flags, [save], lab.copy / "config"
+
+    def after_a_save(one, other, flags):
+        if saves and place in (one, other):
+            saves.pop()(place)
+        rename(one, other, flags)
+
+    monkeypatch.setattr(syscalls, "rename_with_flags", after_a_save)
+    lab.publish(second := edited(WORK, edit), is_live=is_live)
+    lab.follow()
+    assert described(lab.copy) == second | left | {"own": "own"}
+
+
+def test_a_volume_that_exchanges_no_names_takes_a_live_version(lab, monkeypatch):
+    monkeypatch.setattr(keeping, "exchanges_names", lambda _: False)
+    lab.publish(WORK)
+    lab.follow()
+    (lab.copy / "config").write_text("bob")
+    lab.publish(second := WORK | {"report": "two", "config": "new"})
+    lab.follow()
+    assert described(lab.copy) == second | {"config.kept": "bob"}
