@@ -305,9 +305,10 @@ class Peer(FleetCalls, OriginCalls):
         name = check_new_name(scan.share_name(path)) if name is None else reference_of(name)
         if watch or live:
             with LATE_IMPORT:
-                from peer.transfer.watching.watcher import Watcher  # most shares watch nothing
-            callbacks = on_withdrawn, on_published
-            watcher = Watcher(self, self._service, name, tag, meta, *callbacks, live=live)
+                from peer.transfer.watching.live.sharing import LiveWatcher  # few shares watch
+                from peer.transfer.watching.watcher import Watcher
+            kind = LiveWatcher if live else Watcher
+            watcher = kind(self, self._service, name, tag, meta, on_withdrawn, on_published)
             selection = Selection(include, exclude)
             return watcher.start(path, follow_links, selection, replace, rehash, progress)
         version = version_meant(self.trackers, name)

@@ -269,6 +269,8 @@ WALL_CLOCK = {
     "peer/fleet/agent/heartbeat.py": "orders the starts of an agent",
     "peer/transfer/watching/hashes.py": "it tells which files were too young when they were read",
     "peer/transfer/watching/watcher.py": "it notes when the first files were read",
+    "peer/transfer/watching/live/beginning.py": "it waits for files that were just written",
+    "peer/transfer/watching/live/reading.py": "it tells which files were too young when read",
     "peer/files/hash_cache.py": "stamps of files are compared with it",
     "peer/files/store.py": "so are those of a file that was fetched",
     "tracker_raft/identity/issuer.py": "from when on a certificate is valid",

@@ -160,10 +160,11 @@ def share(
     if dry_run:
         selection = Selection(include, exclude)
         if watch:
-            from peer.transfer.watching.watcher import watched_selection  # few commands need it
+            from peer.transfer.watching.live.sharing import live_listing  # few commands need them
+            from peer.transfer.watching.watcher import watched_selection
 
             selection = watched_selection(path, selection)
-        listing = list_path(path, follow_links, selection)
+        listing = (live_listing if live else list_path)(path, follow_links, selection)
         if each:
             check_each(prefix, listing.kind, listing.files, listing.links)
             listing.directories.clear()

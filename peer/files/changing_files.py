@@ -181,6 +181,23 @@ class ChangingFiles(LosingFiles):
             self._lost.add(run.first + kept, run.end)
         return kept > 0
 
+    def inherit(self, file: int, other: ChangingFiles, number: int) -> None:
+        """Lose what ``other`` has lost of its file ``number``, if that is the same hashing of the
+        same file."""
+        if self._sources[file] is not other._sources[number]:
+            return
+        run, theirs = self.manifest.pieces.pieces_of(file), other.manifest.pieces.pieces_of(number)
+        with other._lock:
+            lost = other._lost.within(theirs.first, theirs.end)
+            is_gone, is_doubted = number in other._gone, number in other._doubted
+        with self._lock:
+            for start, end in lost:
+                self._lost.add(start - theirs.first + run.first, end - theirs.first + run.first)
+            if is_gone:
+                self._gone.add(file)
+            if is_doubted:
+                self._doubted.add(file)
+
     def compare(self, file: int, now: Hashed, stopped: Callable[[], bool]) -> None:
         """Keep exactly those pieces of a file that it has ``now``. This reads only the pieces that
         end elsewhere in ``now``, such as the last one of a file that has grown."""

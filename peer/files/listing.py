@@ -7,7 +7,8 @@ Rules
   directory is not read. One that only holds excluded entries is listed as empty, so that they have
   no effect on the content id.
 * Nothing else is skipped: what a manifest cannot hold (a pipe, a socket, a device, a name that is
-  not UTF-8, a link that leaves the tree) is an error with its name.
+  not UTF-8, a link that leaves the tree) is an error with its name. A caller may collect
+  these errors instead, and gets the other entries.
 """
 
 # pathlib costs as much as the system calls of a small file, and its readlink rewrites the target:
@@ -32,7 +33,7 @@ from peer.files.mistakes import IGNORE_FILE
 from peer.files.mounts import type_name
 from peer.files.selection import Selection
 from peer.files.shareable import check_empty
-from tracker_raft.errors import BadRequest, LocalError, TooLarge
+from tracker_raft.errors import BadRequest, LocalError, P2PError, TooLarge
 from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system.late_imports import LATE_IMPORT
 from tracker_raft.support.system.streams import UTF8_HINT, names_are_utf8
@@ -133,18 +134,22 @@ class Listing:
 
 
 def list_path(
-    path: str | os.PathLike[str], follow_links: bool, selection: Selection | None
+    path: str | os.PathLike[str],
+    follow_links: bool,
+    selection: Selection | None,
+    errors: dict[str, P2PError] | None = None,
 ) -> Listing:
     """List ``path`` as :func:`walk` does, and log warnings about likely mistakes. Raises
     :class:`BadRequest` also for patterns on a single file, and if the selection leaves nothing."""
-    found = walk(path, follow_links, selection)
+    found = walk(path, follow_links, selection, errors)
     for place in found.incomplete:
         _log.warning("%s is an incomplete fetch; it is not shared", place)
     if selection is not None:
         found.warnings = [*warnings_of(found, selection)]
         for warning in found.warnings:
             _log.warning("warning: %s", warning)
-        _check_selected(found, selection)
+        if not errors:
+            _check_selected(found, selection)
     return found
 
 
@@ -180,12 +185,18 @@ def _check_selected(found: Listing, selection: Selection) -> None:
         )
 
 
-def walk(path: str | os.PathLike[str], follow_links: bool, selection: Selection | None) -> Listing:
+def walk(
+    path: str | os.PathLike[str],
+    follow_links: bool,
+    selection: Selection | None,
+    errors: dict[str, P2PError] | None = None,
+) -> Listing:
     """List ``path``, a file or a directory. If ``path`` itself is a link, it is followed.
 
     ``follow_links`` replaces links inside a directory by their targets. Without a ``selection``
     everything is listed, whatever ``.p2pignore`` says. Raises :class:`BadRequest` for what a
-    manifest cannot hold, and :class:`LocalError` for what cannot be read.
+    manifest cannot hold, and :class:`LocalError` for what cannot be read. If ``errors`` is given,
+    it gets those of the entries below the top instead, by their paths.
     """
     top = absolute(path)  # it is read again later, when the working directory may be another one
     found = Listing(top, follow_links, selection)
@@ -194,7 +205,17 @@ def walk(path: str | os.PathLike[str], follow_links: bool, selection: Selection 
         if isinstance(first, Directory):
             stack = [first]
             while stack:
-                stack += _read(found, stack.pop())
+                directory = stack.pop()
+                try:
+                    stack += _read(found, directory, errors)
+                except (OSError, P2PError) as error:
+                    if (
+                        errors is None
+                        or not directory.inside
+                        or found.count() >= LIMITS.entries_max
+                    ):
+                        raise
+                    errors[directory.inside] = as_error(top, error)
         else:
             found.kind, found.files[""] = Kind.FILE, first
     except OSError as error:
@@ -233,6 +254,10 @@ def unreadable(top: str, error: OSError) -> LocalError:
     return kind(f"cannot read {error.filename or top}: {error.strerror}")
 
 
+def as_error(top: str, error: OSError | P2PError) -> P2PError:
+    return error if isinstance(error, P2PError) else unreadable(top, error)
+
+
 def too_many(top: str) -> TooLarge:
     return TooLarge(
         f"{top} has more than {LIMITS.entries_max} entries; not shared. Leave some out with "
@@ -252,14 +277,22 @@ def listed_top(top: str) -> ListedFile | Directory:
     )
 
 
-def _read(found: Listing, directory: Directory) -> Iterator[Directory]:
+def _read(
+    found: Listing, directory: Directory, errors: dict[str, P2PError] | None
+) -> Iterator[Directory]:
     """Add the entries of one directory to ``found``, and yield its subdirectories."""
     directory, empty = entered(found, directory), True
     inside, selection = directory.inside, found.selection
     prefix = f"{inside}/" if inside else ""
     with os.scandir(directory.place) as entries:
         for entry in entries:
-            if (one := listed(found, directory, entry)) is None:
+            try:
+                one = listed(found, directory, entry)
+            except (OSError, P2PError) as error:
+                if errors is None:
+                    raise
+                errors[prefix + entry.name], one = as_error(found.top, error), None
+            if one is None:
                 continue
             empty = False
             if found.count() >= LIMITS.entries_max:
@@ -331,6 +364,13 @@ def _is_selected(
     is_directory = (
         follow_links and os.path.isdir(entry.path) if entry.is_symlink() else entry.is_dir()
     )
+    return is_chosen(path, is_directory, selection, ignore_files)
+
+
+def is_chosen(
+    path: str, is_directory: bool, selection: Selection, ignore_files: tuple[IgnoreFile, ...]
+) -> bool:
+    """Return whether the patterns take an entry of a directory that they have taken."""
     if not (selection.enters(path) if is_directory else selection.takes(path)):
         return False
     for one in ignore_files:

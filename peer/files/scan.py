@@ -20,6 +20,7 @@ from pathlib import Path
 
 from peer.content.manifest import (
     FileEntry,
+    Kind,
     Manifest,
     piece_bytes_for,
 )
@@ -31,7 +32,7 @@ from peer.files.listing import SourceFile as SourceFile
 from peer.files.shareable import check_manifest_size
 from peer.support.file_buffer import file_buffer
 from peer.tasks.parallel import in_parallel
-from tracker_raft.errors import LocalError
+from tracker_raft.errors import BadRequest, LocalError
 from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system import syscalls
 from tracker_raft.support.system.cancel import interrupting
@@ -110,6 +111,29 @@ def hashed(
 ) -> Scanned:
     """Hash the listed files, with the user's hash cache. The arguments and errors are those of
     :func:`scan`. Cancelling the calling task ends the hashing with a :class:`LocalError`."""
+    cache = hash_cache.from_environment()
+    return _manifest_of(listing, piece_bytes, _cancellable(progress), None, cache, rehash, known)
+
+
+def hashed_where_possible(
+    listing: Listing,
+    rehash: bool,
+    progress: HashProgress | None,
+    piece_bytes: int,
+    failed: dict[str, str],
+) -> Scanned | None:
+    """Hash as :func:`hashed` does, but leave out the files that change or cannot be read.
+    ``failed`` gets the reasons, by path. None means that a single file is left out."""
+    cache, report = hash_cache.from_environment(), _cancellable(progress)
+    try:
+        return _manifest_of(listing, piece_bytes, report, None, cache, rehash, failed=failed)
+    except BadRequest:
+        if listing.kind is Kind.TREE or listing.files.keys() - failed.keys():
+            raise
+        return None
+
+
+def _cancellable(progress: HashProgress | None) -> HashProgress:
     cancel = interrupting()
 
     def report(done: int, total: int) -> None:
@@ -118,8 +142,7 @@ def hashed(
         if cancel is not None and cancel.is_set():
             raise LocalError("the call was cancelled while it hashed; nothing was published")
 
-    cache = hash_cache.from_environment()
-    return _manifest_of(listing, piece_bytes, report, None, cache, rehash, known)
+    return report
 
 
 def _manifest_of(
@@ -130,6 +153,7 @@ def _manifest_of(
     cache: HashCache | None,
     rehash: bool,
     known: KnownHashes | None = None,
+    failed: dict[str, str] | None = None,
 ) -> Scanned:
     names = sorted(found.files, key=str.encode)
     each = [found.files[name] for name in names]
@@ -137,7 +161,7 @@ def _manifest_of(
     if piece_bytes is None:
         piece_bytes = piece_bytes_for(max((source.size for source in sources), default=0))
     check_manifest_size(names, sources, found.directories, found.links, piece_bytes)
-    hasher = _Hasher(sources, piece_bytes, progress)
+    hasher = _Hasher(sources, piece_bytes, progress, goes_on=failed is not None)
     threads = threads or os.cpu_count() or 1
     if known is not None:
         recalled = (known(name, found.files[name].stamps, piece_bytes) for name in names)
@@ -148,7 +172,13 @@ def _manifest_of(
         remembered = cache.recall(found.top, piece_bytes, rehash=rehash)
         stamps = [file.stamps for file in each]
         hashes = hasher.run(threads, map(remembered.find, names, stamps))
-        cache.keep(found.top, remembered, zip(names, stamps, hashes, strict=True))
+        rows = enumerate(zip(names, stamps, hashes, strict=True))
+        cache.keep(found.top, remembered, (row for at, row in rows if at not in hasher.failed))
+    if failed is not None and hasher.failed:
+        failed.update((names[at], why) for at, why in hasher.failed.items())
+        good = [at for at in range(len(names)) if at not in hasher.failed]
+        names, each = [names[at] for at in good], [each[at] for at in good]
+        hashes, sources = [hashes[at] for at in good], tuple(sources[at] for at in good)
     files = tuple(
         FileEntry(name, file.source.size, file.executable, joined)
         for name, file, joined in zip(names, each, hashes, strict=True)
@@ -170,11 +200,19 @@ class _Slice:
 
 
 class _Hasher:
-    """Hashes the pieces of ``sources``. Used once."""
+    """Hashes the pieces of ``sources``. Used once. With ``goes_on``, a file's error only enters
+    :attr:`failed`."""
 
     def __init__(
-        self, sources: tuple[SourceFile, ...], piece_bytes: int, progress: HashProgress | None
+        self,
+        sources: tuple[SourceFile, ...],
+        piece_bytes: int,
+        progress: HashProgress | None,
+        *,
+        goes_on: bool = False,
     ) -> None:
+        self.failed: dict[int, str] = {}
+        self._goes_on = goes_on
         self._sources = sources
         self._piece_bytes = piece_bytes
         self._progress = progress
@@ -225,7 +263,17 @@ class _Hasher:
         buffer = getattr(self._local, "buffer", None)
         if buffer is None:
             buffer = self._local.buffer = file_buffer(self._piece_bytes)
-        return [(part.file, self._hash_slice(part, buffer)) for part in batch]
+        hashed = []
+        for part in batch:
+            try:
+                if part.file not in self.failed:
+                    hashed.append((part.file, self._hash_slice(part, buffer)))
+            except LocalError as error:
+                if not self._goes_on:
+                    raise
+                self.failed[part.file] = str(error)
+            self._report(part.size)
+        return hashed
 
     def _hash_slice(self, part: _Slice, buffer: memoryview) -> bytes:
         source = self._sources[part.file]
@@ -251,7 +299,6 @@ class _Hasher:
                 os.close(fd)
         except OSError as error:
             raise LocalError(f"cannot read {source.path}: {error.strerror}") from error
-        self._report(part.size)
         return b"".join(digests)
 
     def _report(self, size: int) -> None:

@@ -41,6 +41,17 @@ class Hashes:
         """The stamps and hashes of the changed files that were read before they were needed."""
         self._unsaved_bytes = 0
 
+    @property
+    def unsure(self) -> set[str]:
+        """The files whose stamps do not prove their hashes."""
+        return self._unsure
+
+    def adopt(self, scanned: scan.Scanned, read: Mapping[str, ListedFile]) -> None:
+        """Go on from a version that the caller has made, by reading the files ``read``."""
+        self.scanned = scanned
+        self._unsure.difference_update(read)
+        self._count(sum(one.source.size for one in read.values() if one.stamps))
+
     def note(self, paths: Iterable[str]) -> None:
         """Note that these paths have changed."""
         for path in paths:
@@ -104,10 +115,14 @@ class Hashes:
         self.scanned = scan.Scanned(manifest, tuple(one.source for one in listed), encoded)
         self._unsure = _young(((p, one.source) for p, one in part.files.items()), began_ns)
         self.changed, self._early = set(), {}
-        self._unsaved_bytes += part.size
+        self._count(part.size)
+        return part
+
+    def _count(self, read_bytes: int) -> None:
+        self._unsaved_bytes += read_bytes
+        encoded = self.scanned.manifest.encode()
         if self._unsaved_bytes >= max(CONTENT_BYTES_MIN, SAVE_RATIO * len(encoded)):
             self.save()
-        return part
 
     def _known(self, paths: set[str], piece_bytes: int, trusts_inodes: bool) -> scan.KnownHashes:
         def key(path: str, stamps: bytes | None) -> Hashable:

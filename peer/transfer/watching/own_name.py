@@ -129,7 +129,7 @@ class OwnName:
         elif newest and newest.is_live and newest.content == content.id and [*meta] == [LIVE_KEY]:
             # As for other shares, no metadata of the user's matches any.
             operation = _publishing(name, content, meta_text(newest.meta), replace=False)
-        recorder.sending(content.id)
+        recorder.sending(content.manifest)
         try:
             record = publish_after(client, operation, after).file
         except Conflict as error:
@@ -177,7 +177,7 @@ class OwnName:
             if why := _running_push(self._client, name):
                 raise Busy(f"{why}, and that goes first")
             self._sent.add(content.id)
-            self._recorder.sending(content.id)
+            self._recorder.sending(content.manifest)
             operation = _publishing(name, content, self._meta, replace=True)
             self._published(publish_after(self._client, operation, self.record.version).file)
         if self._tag is not None and self._tagged != self.record.version:

@@ -1,8 +1,9 @@
 """Records in the user's state what each watched share has published, and whether it still runs.
 
-A record is a directory with a file and a lock, which its share holds. A name can have several, for
-example one for each cluster. A write is recorded before it is sent, so the record outlasts a kill
-or a power cut at any moment. A lost record only means that the next start needs ``replace``.
+A record is a directory with a file, the last manifest, and a lock, which its share holds. A name
+can have several, for example one for each cluster. A write is recorded before it is sent, so the
+record outlasts a kill or a power cut at any moment. After a lost record, the next start needs
+``replace``.
 """
 
 from __future__ import annotations
@@ -18,11 +19,12 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from peer.content.manifest import Kind
+from peer.content.manifest import Kind, Manifest
 from peer.files.listing import Listing
 from peer.files.mounts import is_mount_point, mount_points
 from peer.files.selection import Selection
 from peer.transfer.watching.left_out import WatchedSelection
+from peer.transfer.watching.manifests import Manifests, stored_manifest
 from peer.transfer.watching.succession import Obstacle, ShareRecord, Terms, decode, obstacle
 from tracker_raft.errors import LocalError
 from tracker_raft.protocol.commands import FileRecord
@@ -66,6 +68,7 @@ class Recorder:
         """The files of the first version, until the share has begun."""
         self._held: tuple[Path, int] | None = None
         """The directory of the record, and its locked file."""
+        self._manifests: Manifests | None = None
         self._writing = threading.Lock()
         self.obstacle: Obstacle | None = None
 
@@ -94,13 +97,30 @@ class Recorder:
         if (record := self._located(self._record, directories)) != self._record:
             self._write(record)
 
-    def sending(self, content: bytes) -> None:
-        """Record that a write of ``content`` is about to leave."""
-        self._write(self._record.sending(content))
+    def manifest(self, content: bytes) -> Manifest | None:
+        """Return the manifest of a version, if a record of the name has it."""
+        with suppress(OSError):
+            found = (stored_manifest(one, content) for one in self._of_the_name())
+            return next((one for one in found if one is not None), None)
+        return None
+
+    def sending(self, manifest: Manifest) -> None:
+        """Record that a write of ``manifest`` is about to leave."""
+        with self._writing:
+            if self._held is not None:
+                self._manifests = self._manifests or Manifests(self._held[0])
+                try:
+                    self._manifests.add(manifest)
+                except (OSError, LocalError) as error:
+                    _log.info("cannot record the manifest of %s: %s", self._top, error)
+        self._write(self._record.sending(manifest.id))
 
     def published(self, own: FileRecord) -> None:
         """Record that ``own`` is this share's version, and that no earlier write can follow it."""
         self._write(self._record.having(own))
+        with self._writing:
+            if self._held is not None and self._manifests is not None:
+                self._manifests.keep_only(own.content)
 
     def refused(self) -> None:
         """Remove a new record, because the trackers have refused its first write."""

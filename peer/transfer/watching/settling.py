@@ -27,6 +27,8 @@ WHILE_OPEN_S: Final = 20.0
 30 s for the next one."""
 WARN_S: Final = 60.0
 """The time after which a path that never settles gets a warning."""
+IF_GROWING: Final = "If it only grows, as a log does, share it with --live"
+IF_INDEPENDENT: Final = "If the files do not depend on each other, share them with --live"
 
 EMPTY: Final = "empty directory"
 Entry = ListedFile | Symlink | str
@@ -47,7 +49,13 @@ def is_file(path: str, entry: Entry | None) -> bool:
 
 def if_restless(top: str) -> str:
     """Return the remedy for a file that never rests. Another pattern would make another share."""
-    return f"If that file always changes, name it in {top}/{IGNORE_FILE}"
+    return f"If that file always changes, name it in {top}/{IGNORE_FILE}. {IF_INDEPENDENT}"
+
+
+def is_lost(path: str, old: Entry | None, now: Entry | None) -> bool:
+    """Return whether a file has gone or become empty."""
+    has_gone = is_file(path, old) and not is_file(path, now)
+    return has_gone or (_is_filled(old) and not _is_filled(now))
 
 
 def _is_filled(entry: Entry | None) -> bool:
@@ -85,8 +93,7 @@ class Settling:
         """Record changes, of which the last has happened no later than ``at_s``."""
         for path, (before, now) in changes.items():
             old = self._published.setdefault(path, before)
-            has_gone = is_file(path, old) and not is_file(path, now)
-            if has_gone or (_is_filled(old) and not _is_filled(now)):
+            if is_lost(path, old, now):
                 self._lost.add(path)
             else:
                 self._lost.discard(path)
@@ -135,7 +142,7 @@ class Settling:
         left_s = self._changed_s + self._quiet_needed_s(being_written) - now_s
         if left_s > 0:
             return Step(left_s, self._restless)
-        if why := self._why_never(kind, has_files):
+        if why := self.why_never(kind, has_files):
             self._unsettled_since_s = math.inf
             return Step(math.inf, f"{self._top} {why}, so the share waits until it is back")
         return Step(0.0)
@@ -145,12 +152,13 @@ class Settling:
             return WHILE_OPEN_S
         return AFTER_DELETION_S if self._lost else QUIET_S
 
-    def _why_never(self, kind: Kind, has_files: bool) -> str:
+    def why_never(self, kind: Kind, has_files: bool) -> str:
+        """Return why a path in this state is not published at all, if so."""
         if kind is not self._kind:
             return f"was replaced by a {'file' if kind is Kind.FILE else 'directory'}"
         return "has lost all its files" if self._had_files and not has_files else ""
 
     def _never_settles(self, path: str) -> str:
-        cure = f". {if_restless(self._top)}" if path else ""
+        cure = if_restless(self._top) if path else IF_GROWING
         place = f"{self._top}/{path}" if path else self._top
-        return f"{place} keeps changing, so no new version appears until it rests{cure}"
+        return f"{place} keeps changing, so no new version appears until it rests. {cure}"

@@ -8,6 +8,7 @@ Rules
 * A file has one report for all its hard links, so the others are looked up by its inode.
 * Where the system may miss a change, each look reads everything.
 * An entry that cannot be shared is an error, and hides only itself. Each look tries it again.
+* For a live share, each directory is an entry, and the caller says when an error is tried again.
 """
 
 # pathlib costs as much as the system calls of a small file:
@@ -17,7 +18,7 @@ from __future__ import annotations
 
 import os
 import stat
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from itertools import islice
 from pathlib import Path
@@ -60,13 +61,15 @@ class Tree:
     """The present state of the path of ``first``, which is its state for now. One thread uses
     it."""
 
-    def __init__(self, first: Listing, watch: DirectoryWatch) -> None:
+    def __init__(self, first: Listing, watch: DirectoryWatch, *, is_live: bool = False) -> None:
         self.top, self.kind, self.entries = first.top, first.kind, entries_of(first)
         self.found = Listing(first.top, first.follow_links, first.selection, rules={**first.rules})
         """The terms of the listing, its ignore files and its suspects. It has no entries."""
         self.was_all_reported = False
         """Whether the last look has found only changes that the system had reported."""
-        self._watch = watch
+        self.unread: set[str] = set()
+        """The directories among the errors."""
+        self._watch, self._is_live = watch, is_live
         self._folders: dict[str, _Folder] = {}
         self._errors: dict[str, P2PError] = {}
         self._leads_to: dict[str, tuple[int, int] | None] = {}
@@ -87,6 +90,30 @@ class Tree:
     def error(self) -> P2PError | None:
         """Why the path cannot be shared as it is, if so."""
         return self._errors[min(self._errors)] if self._errors else None
+
+    @property
+    def errors(self) -> Mapping[str, P2PError]:
+        """Why each entry cannot be listed or shared, by its path."""
+        return self._errors
+
+    def hides(self, path: str) -> bool:
+        """Return whether an error keeps ``path`` from being listed, and no known pattern would."""
+        if not self._errors or path in self.entries:
+            return False
+        first = path
+        while first not in self._errors:
+            if not first:
+                return False
+            first = first.rpartition("/")[0]
+        folder, selection = self._folders.get(first.rpartition("/")[0]), self.found.selection
+        if first in ("", path) or folder is None or selection is None:
+            return True
+        rules, inside = folder.directory.ignore_files, path
+        while len(inside) > len(first):
+            if not listing.is_chosen(inside, inside != path, selection, rules):
+                return False
+            inside = inside.rpartition("/")[0]
+        return True
 
     @property
     def has_files(self) -> bool:
@@ -153,7 +180,7 @@ class Tree:
         """Read what the system has reported and the paths ``also``, or everything. Return the
         changes. This raises no error of the path."""
         at_all |= self.must_list_all
-        reported, also = self._watch.take(), [*also, *self._errors]
+        reported, also = self._watch.take(), [*also, *(() if self._is_live else self._errors)]
         self._is_known, self.was_all_reported = False, not also
         if at_all or reported is None or "" not in self._folders or self._leads_elsewhere(""):
             also = [""]
@@ -222,6 +249,7 @@ class Tree:
         for table in (self._folders, self._errors, self._leads_to, self._unsure, found.rules):
             table.clear()
         found.suspects.clear()
+        self.unread.clear()
         self._watch.begin()
         try:
             top = listing.listed_top(self.top)
@@ -275,6 +303,7 @@ class Tree:
                     entries = [*scanned]
             except (OSError, P2PError) as error:
                 self._note_error(inside, error)
+                self.unread.add(inside)
                 continue
             if inodes is not None:  # any of them may be a new name of a listed file
                 inodes.update(one.inode() for one in entries)
@@ -318,14 +347,13 @@ class Tree:
     def _note_if_empty(self, folder: _Folder) -> None:
         if inside := folder.directory.inside:
             selection = self.found.selection
-            is_listed = not folder.names and (selection is None or selection.takes(inside))
+            is_entry = self._is_live or not folder.names
+            is_listed = is_entry and (selection is None or selection.takes(inside))
             if is_listed or inside in self.entries:
                 self._set(inside, EMPTY if is_listed else None)
 
     def _note_error(self, path: str, error: OSError | P2PError) -> None:
-        self._errors[path] = (
-            error if isinstance(error, P2PError) else listing.unreadable(self.top, error)
-        )
+        self._errors[path] = listing.as_error(self.top, error)
 
     def _set(self, path: str, entry: Entry | None) -> None:
         self._before.setdefault(path, self.entries.pop(path, None))
@@ -340,6 +368,7 @@ class Tree:
             if path in self._watch:
                 self._unwatched.add(path)
             self._unsure.discard(path)
+            self.unread.discard(path)
             for table in (self._errors, self._leads_to, self.found.rules):
                 table.pop(path, None)
             if (folder := self._folders.pop(path, None)) is not None:

@@ -58,12 +58,24 @@ class Versions:
         self._lock = threading.Lock()
 
     def serve(
-        self, scanned: Scanned, top: str, rules: Mapping[str, bytes], after: bytes | None = None
+        self,
+        scanned: Scanned,
+        top: str,
+        rules: Mapping[str, bytes],
+        after: bytes | None = None,
+        differing: Mapping[str, SourceFile | None] | None = None,
     ) -> ChangingFiles:
         """Serve the present files as the successor of the version ``after``. ``rules`` are the
-        stamps of their ignore files. Raises what :meth:`SharingService.serve` raises."""
+        stamps of their ignore files. ``differing`` has the present state of the files that may not
+        be as in ``scanned``. Raises what :meth:`SharingService.serve` raises."""
         exclusions = Exclusions(top, {**rules})
         content = ChangingFiles(scanned, self._service.open_files, exclusions, self._doubt)
+        before = self._served.get(after or b"")
+        for path, now in (differing or {}).items():
+            if (file := scanned.manifest.number_of(path)) is not None:
+                content.see(file, now)
+                if before is not None and (earlier := before.manifest.number_of(path)) is not None:
+                    content.inherit(file, before, earlier)
         self._served[content.id], self._newest_s[content.id] = content, time.monotonic()
         if after in self._served:
             self._newest_s[after] = time.monotonic()
@@ -123,22 +135,48 @@ class Versions:
 
     def compare_due(self, present: Present, hash_: Hash, stopped: Callable[[], bool]) -> float:
         """Hash the changed files that are due, and return the time until the next one is."""
+        for path in self.take_due(present):
+            if not stopped() and (source := present(path)) is not None:
+                self.compared(path, source, hash_(path, source, stopped), stopped)
+        return self.due_s - time.monotonic()
+
+    @property
+    def due_s(self) -> float:
+        """The time at which the next changed file is to be hashed."""
+        return min(self._due_s.values(), default=math.inf)
+
+    def take_due(self, present: Present) -> list[str]:
+        """Return the changed files that the caller should now hash, for :meth:`compared`."""
         now_s = time.monotonic()
         self._rests_until_s = {p: s for p, s in self._rests_until_s.items() if s > now_s}
-        for path in [path for path, due_s in self._due_s.items() if due_s <= now_s]:
+        due = [path for path, due_s in self._due_s.items() if due_s <= now_s]
+        for path in due:
             del self._due_s[path]
-            if stopped() or (source := present(path)) is None or not any(self._having(path)):
-                continue
-            if (hashed := hash_(path, source, stopped)) is None:
-                self._due_s[path] = time.monotonic() + LARGE_AFTER_S
-                for version, file in self._having(path):
-                    version.see(file, None)
-                continue
-            self._compare(path, source, hashed, stopped)
-            if source.size > SMALL_BYTES:
-                self._grown[path] = source
-                self._rests_until_s[path] = time.monotonic() + source.size / AGAIN_BYTES_S
-        return min(self._due_s.values(), default=math.inf) - time.monotonic()
+        return [path for path in due if present(path) is not None and any(self._having(path))]
+
+    def postpone(self, path: str) -> None:
+        """Note that the hashing of a file was given up."""
+        self._due_s.setdefault(path, time.monotonic() + LARGE_AFTER_S)
+
+    def compared(
+        self,
+        path: str,
+        source: SourceFile,
+        hashed: Hashed | None,
+        stopped: Callable[[], bool],
+        *,
+        has_grown: bool = False,
+    ) -> None:
+        """Take the hashes of a changed file. None means that it cannot be read."""
+        if hashed is None:
+            self._due_s[path] = time.monotonic() + LARGE_AFTER_S
+            for version, file in self._having(path):
+                version.see(file, None)
+            return
+        self._compare(path, source, hashed, stopped)
+        if source.size > SMALL_BYTES or has_grown:
+            self._grown[path] = source
+            self._rests_until_s[path] = time.monotonic() + source.size / AGAIN_BYTES_S
 
     def _having(self, path: str) -> Iterator[tuple[ChangingFiles, int]]:
         for version in self._served.values():

@@ -15,10 +15,11 @@ from contextlib import closing, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
+from peer.content.manifest import Manifest
 from peer.files import scan
 from peer.files.changes import was_written_to
 from peer.files.changing_files import ChangingFiles
-from peer.files.listing import list_path, warnings_of
+from peer.files.listing import Listing, list_path, warnings_of
 from peer.files.selection import Selection
 from peer.support.boundary import BOUNDARY
 from peer.tasks.directory_watch import DirectoryWatch
@@ -29,7 +30,15 @@ from peer.transfer.watching.hashes import Hashes
 from peer.transfer.watching.left_out import WatchedSelection
 from peer.transfer.watching.own_name import NameLost, NotWatchable, OwnName, require_free
 from peer.transfer.watching.records import Recorder, records_directory
-from peer.transfer.watching.settling import Settling, entries_of, if_restless, is_file
+from peer.transfer.watching.settling import (
+    IF_GROWING,
+    IF_INDEPENDENT,
+    Changes,
+    Settling,
+    entries_of,
+    if_restless,
+    is_file,
+)
 from peer.transfer.watching.tree import Tree
 from peer.transfer.watching.versions import Versions
 from tracker_raft.errors import BadRequest, Forbidden, LocalError, NotFound, P2PError
@@ -64,6 +73,8 @@ class Owner(Protocol):
     @property
     def client(self) -> TrackerClient: ...
 
+    def list_files(self, name_or_id: bytes, *, deadline_s: float) -> Manifest: ...
+
 
 class _Watched(Shared):
     """A share whose ``record`` changes, so it equals only itself."""
@@ -77,6 +88,8 @@ class Watcher:
     """One watched share. It keeps its ``owner`` from being collected, because that may serve
     nothing between two versions. The other arguments are those of ``Peer.share``."""
 
+    is_live = False
+
     def __init__(
         self,
         owner: Owner,
@@ -86,8 +99,6 @@ class Watcher:
         meta: Mapping[str, Any] | None,
         on_withdrawn: Withdrawn | None,
         on_published: Callable[[FileRecord], object] | None,
-        *,
-        live: bool = False,
     ) -> None:
         if "@" in name:
             raise BadRequest(
@@ -96,7 +107,8 @@ class Watcher:
             )
         self._owner: Owner | None = owner
         self._client, self._service = owner.client, service
-        self._name, self._tag, self._meta = check_new_name(name), tag, given_meta(meta, live=live)
+        self._name, self._tag = check_new_name(name), tag
+        self._meta = given_meta(meta, live=self.is_live)
         self._on_withdrawn, self._on_published = on_withdrawn, on_published
         self._listing_s = self._listed_s = 0.0
         """How long a listing of everything takes, and when the last one has ended."""
@@ -104,7 +116,7 @@ class Watcher:
         """How long the last look took that ended with an error of the path."""
         self._failures = 0
         self._warning = ""
-        self._has_told_of_watches = False
+        self._has_begun = self._has_told_of_watches = False
         self._woken = threading.Event()
         self._versions = Versions(service, self._woken.set)
         self._sampled: list[str] = []
@@ -123,28 +135,11 @@ class Watcher:
         require_free(self._client, self._name)
         self._client.require_meta(self._meta)
         address = self._service.start().address  # fail before hashing, which takes long
-        listing = list_path(path, follow_links, watched_selection(path, selection))
-        has_files = any(is_file(*one) for one in entries_of(listing).items())
-        if not has_files:
-            self._require_not_emptied(listing.top)
-        self._settling = Settling(listing.top, listing.kind, has_files=has_files)
-        self._mistakes = set(listing.warnings)
-        self._top, began_ns = listing.top, time.time_ns()
-        try:
-            scanned = scan.hashed(listing, rehash, progress)
-        except LocalError as error:
-            if not was_written_to(listing):
-                raise
-            remedy = "" if "" in listing.files else f". {if_restless(listing.top)}"
-            raise LocalError(
-                f"{error}; nothing was shared. Try again when the edit is over{remedy}"
-            ) from error
-        self._recorder = Recorder(self._name, listing)
-        self._hashes = Hashes(listing.top, scanned, began_ns)
         self._events, self._scope = DirectoryWatch(self._woken.set), self._service.child_scope()
         try:
-            self._tree = Tree(listing, self._events)
-            content = self._serve(None)
+            selection = watched_selection(path, selection)
+            content = self._begin(path, follow_links, selection, replace, rehash, progress)
+            self._has_begun = True
             self._settled: bytes = content.id
             self._own = OwnName.first(
                 *(self._client, self._name, content, self._recorder),
@@ -160,6 +155,43 @@ class Watcher:
             self._events.close()
             raise
         return self._shared
+
+    def _begin(
+        self,
+        path: str | os.PathLike[str],
+        follow_links: bool,
+        selection: Selection,
+        replace: bool,
+        rehash: bool,
+        progress: scan.HashProgress | None,
+    ) -> ChangingFiles:
+        """List, hash and serve the first version."""
+        errors: dict[str, P2PError] = {}
+        listing = list_path(path, follow_links, selection, errors)
+        if errors:
+            error = errors[min(errors)]
+            error.message += f". {IF_INDEPENDENT}"
+            error.args = (error.message,)
+            raise error
+        has_files = any(is_file(*one) for one in entries_of(listing).items())
+        if not has_files:
+            self._require_not_emptied(listing.top)
+        self._settling = Settling(listing.top, listing.kind, has_files=has_files)
+        self._mistakes = set(listing.warnings)
+        self._top, began_ns = listing.top, time.time_ns()
+        try:
+            scanned = scan.hashed(listing, rehash, progress)
+        except LocalError as failure:
+            if not was_written_to(listing):
+                raise
+            remedy = IF_GROWING if "" in listing.files else if_restless(listing.top)
+            raise LocalError(
+                f"{failure}; nothing was shared. Try again when the edit is over. {remedy}"
+            ) from failure
+        self._recorder = Recorder(self._name, listing)
+        self._hashes = Hashes(listing.top, scanned, began_ns)
+        self._tree = Tree(listing, self._events)
+        return self._serve(None)
 
     def _require_not_emptied(self, top: str) -> None:
         """Refuse to start on a directory without files if the name has some. A service may start
@@ -182,7 +214,8 @@ class Watcher:
         if self._service.is_inherited:
             return
         self._scope.close()
-        self._recorder.close()
+        if self._has_begun:
+            self._recorder.close()
         self._versions.close()
         self._owner = None
 
@@ -277,6 +310,8 @@ class Watcher:
         """
         try_s, self._failed_look_s = min(look_s, self._failed_look_s), look_s
         warning = self._settling.unreadable(str(error), time.monotonic())
+        if warning and "" not in self._tree.errors:
+            warning += f". {IF_INDEPENDENT}"
         self._warn(warning)
         return max(UNNOTIFIED[0], UNNOTIFIED[1] * try_s if warning else 0.0)
 
@@ -303,12 +338,8 @@ class Watcher:
         if at_all:  # one stall, as of a sleeping laptop, must not slow the next looks much
             self._listing_s = min(now_s - began_s, 2 * self._listing_s + 0.1)
             self._listed_s = now_s
-        self._settling.changed(changes, self._events.heard_s if tree.was_all_reported else now_s)
-        self._hashes.note(changes)
         hidden = [path for path, is_hidden in doubts.items() if is_hidden]
-        for path in hidden:
-            self._settling.doubt(path, now_s)
-            self._hashes.doubt(path)
+        self._note(changes, hidden, self._events.heard_s if tree.was_all_reported else now_s, now_s)
         self._versions.see({*changes, *doubts}, tree.file, now_s)
         self._versions.announce()
         if self._events.was_refused and not self._has_told_of_watches:
@@ -319,6 +350,14 @@ class Watcher:
                 self._top,
             )
         return bool(changes or hidden or tree.error)
+
+    def _note(self, changes: Changes, hidden: Iterable[str], at_s: float, now_s: float) -> None:
+        """Take in ``changes``, and the files whose stamps hide a change."""
+        self._settling.changed(changes, at_s)
+        self._hashes.note(changes)
+        for path in hidden:
+            self._settling.doubt(path, now_s)
+            self._hashes.doubt(path)
 
     def _publish(self) -> float:
         tree, hashes = self._tree, self._hashes
@@ -332,11 +371,7 @@ class Watcher:
                     raise
                 return 0.0  # it was edited meanwhile
             self._versions.compare_with(hashes.scanned, self._scope.cancel.is_set)
-            part.suspects = tree.found.suspects
-            for mistake in warnings_of(part, tree.found.selection or Selection()):
-                if mistake not in self._mistakes:
-                    self._mistakes.add(mistake)
-                    _log.warning("%s", mistake)
+            self._warn_of_mistakes(part)
             if self._follow():
                 return 0.0
         content = self._serve(self._own.record.content)
@@ -347,6 +382,14 @@ class Watcher:
         self._events.forget_writes()
         self._recover()
         return math.inf
+
+    def _warn_of_mistakes(self, part: Listing) -> None:
+        found = self._tree.found
+        part.suspects = found.suspects
+        for mistake in warnings_of(part, found.selection or Selection()):
+            if mistake not in self._mistakes:
+                self._mistakes.add(mistake)
+                _log.warning("%s", mistake)
 
     def _serve(self, after: bytes | None) -> ChangingFiles:
         return self._versions.serve(self._hashes.scanned, self._top, self._tree.found.rules, after)

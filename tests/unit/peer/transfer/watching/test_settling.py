@@ -127,7 +127,8 @@ def test_a_file_that_never_rests_is_named():
     steps = [seen(settling, state(a="1", b=f"line {n}"), n) for n in range(int(WARN_S) + 2)]
     assert all(step.wait_s for step in steps) and not steps[int(WARN_S) - 1].warning
     assert "/top/b keeps changing" in steps[-1].warning
-    assert steps[-1].warning.endswith("name it in /top/.p2pignore")
+    assert "name it in /top/.p2pignore" in steps[-1].warning
+    assert steps[-1].warning.endswith("share them with --live")
 
 
 def test_a_file_that_changes_with_each_version_causes_no_warning():

@@ -3,6 +3,7 @@
 import pytest
 
 import peer
+from peer.transfer.watching.live import beginning
 from tracker_raft import BadRequest, Conflict
 from tracker_raft.protocol.meta import LIVE_KEY, META_KEYS_MAX
 
@@ -10,14 +11,8 @@ pytestmark = [pytest.mark.full, pytest.mark.tracker_cluster(nodes=1)]
 
 
 @pytest.fixture
-def docs(tmp_path):
-    (tmp_path / "docs").mkdir()
-    (tmp_path / "docs/report").write_text("one")
-    return tmp_path / "docs"
-
-
-@pytest.fixture
-def ann(tracker_cluster):
+def ann(tracker_cluster, monkeypatch):
+    monkeypatch.setattr(beginning, "WAIT_MAX_S", 0.0)
     with peer.Peer() as one:
         yield one
 
@@ -57,7 +52,7 @@ def test_copied_metadata_does_not_bring_the_mark(ann, docs):
     ann.share(docs, "plain", meta=meta)
     ann.share(docs, "watched", watch=True, meta=meta)
     ann.share_each(docs, "each/", meta=meta)
-    for name in ("plain", "watched", "each/report"):
+    for name in ("plain", "watched", "each/note"):
         assert ann.client.lookup(name).meta == {"by": "ann"}
     ann.client.bind_origin("bound", "s3://bucket/a", meta=meta)
     assert next(iter(ann.client.origins())).meta == {"by": "ann"}

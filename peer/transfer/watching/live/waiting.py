@@ -1,0 +1,400 @@
+"""Decides when each changed entry of a live share is read and published. Pure.
+
+Rules
+-----
+* Each entry has the waits of :mod:`..settling` for itself. Until then it keeps its last entry.
+* What cannot be listed or read has not gone, so it keeps its entry for as long as that lasts.
+* A file that never rests is published only if it has grown, and still begins with the bytes of an
+  earlier reading. All such files share one version in :data:`GROWING_S`. So do those that rest
+  between their lines, from their second growth on.
+* A new entry waits for the ignore files above it, and the old name of a file for the new one.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Collection, Iterator, Mapping
+from typing import Final, NamedTuple, Protocol
+
+from peer.content.manifest import LIMITS
+from peer.content.pieces import HASH_BYTES
+from peer.files.changing_files import Hashed
+from peer.files.listing import ListedFile
+from peer.files.mistakes import IGNORE_FILE
+from peer.files.scan import Scanned
+from peer.transfer.watching import settling
+from peer.transfer.watching.live.fitting import fitting
+from peer.transfer.watching.live.published import Batch, Published, Put, above, unproven
+from peer.transfer.watching.settling import Changes, Entry, is_lost
+from tracker_raft.config import MIB
+from tracker_raft.support.structs import dataclass
+
+GROWING_S: Final = 30.0
+GROWING_BYTES_S: Final = 20 * MIB
+"""Each proof of growth reads the whole file. A file is read so seldom that this rate holds."""
+TRIAL_S: Final = 10.0
+"""The time that a file gets to settle before it is read as a growing one. Unless it begins with its
+published bytes, it must then go on growing for as long again."""
+OVERWRITTEN_S: Final = 120.0
+"""That second time for a file that is written anew in place, and was not known to grow. It may be
+a slow save, whose beginning must not replace the whole last one."""
+RENAMED_S: Final = 60.0
+"""The longest time for which an old name waits for a new one that does not rest."""
+RETRY_S: Final = 10.0
+"""The pause after a file could not be read."""
+CHEAP_BYTES: Final = MIB
+"""The largest growing file that is read whenever it rests, to see whether it was edited."""
+BURST, QUIETS_PER_VERSION = 6, 5
+"""After a burst of versions, they are this many quiet times apart."""
+TOO_LARGE: Final = (
+    "would make the manifest too large for the piece size of this share. Start the share again, or "
+    f"name the file in {IGNORE_FILE}"
+)
+
+
+class Present(Protocol):
+    """The path as it is now."""
+
+    @property
+    def top(self) -> str: ...
+
+    @property
+    def entries(self) -> Mapping[str, Entry]: ...
+
+    def hides(self, path: str) -> bool:
+        """Return whether an error keeps ``path`` from being listed."""
+
+
+class Order(NamedTuple):
+    """A file to read."""
+
+    path: str
+    file: ListedFile
+    reference: Hashed | None = None
+    """The bytes with which it may begin."""
+    is_growing: bool = False
+    """Whether it may grow meanwhile."""
+
+
+class Reading(NamedTuple):
+    """The result of an order, for as many bytes as were listed."""
+
+    hashed: Hashed | None = None
+    """None means that the file has gone or become shorter, or that there is an ``error``."""
+    is_unchanged: bool = False
+    """Whether the file had its listed stamps to the end."""
+    has_grown: bool = False
+    """Whether the file has held all these bytes at one time, and they extend the reference."""
+    is_young: bool = False
+    """Whether it was so new that another write might have left it its stamps."""
+    error: str = ""
+    spent_s: float = 0.0
+
+
+class Plan(NamedTuple):
+    """What to do now, and when to ask again at the latest."""
+
+    orders: list[Order]
+    batch: Batch
+    again_s: float
+
+
+@dataclass(slots=True)
+class _Change:
+    since_s: float
+    changed_s: float
+    check_s: float
+    """The earliest time at which it is read as a growing file."""
+    reference: Hashed | None = None
+    has_grown: bool = False
+    order: Order | None = None
+    ordered_s: float = 0.0
+    put: Put | None = None
+    retry_s: float = -math.inf
+    was_interrupted: bool = False
+    was_young: bool = False
+    is_doubted: bool = False
+    error: str = ""
+
+
+class Waiting:
+    """The entries in which ``present`` differs from ``published``. With ``trusts_inodes``, equal
+    stamps under another path mean the same file."""
+
+    def __init__(self, published: Published, present: Present, *, trusts_inodes: bool) -> None:
+        self._published, self._present, self._trusts_inodes = published, present, trusts_inodes
+        self._changes: dict[str, _Change] = {}
+        self._hidden: set[str] = set()
+        """The published paths that an error hides."""
+        self._growing: dict[str, float] = {}
+        """The files whose last published change was growth, and when the next one may follow."""
+        self._round_s = self._version_s = -math.inf
+        """The earliest times of the next version with growing files, and of any next one."""
+
+    def paths(self) -> set[str]:
+        """Return the paths whose published entry is not the present one."""
+        return {*self._changes, *self._hidden}
+
+    def wants(self, order: Order) -> bool:
+        return (change := self._changes.get(order.path)) is not None and change.order is order
+
+    def troubles(self) -> Iterator[tuple[str, str]]:
+        """Yield each file that cannot be read or has long been restless, and the reason."""
+        for path, change in self._changes.items():
+            if change.error:
+                yield path, change.error
+            elif change.changed_s - change.since_s >= settling.WARN_S and not (
+                self._is_appended(path, change) or change.put
+            ):
+                yield path, f"{self._place(path)} keeps changing, and waits until it rests"
+
+    # -- what has happened ------------------------------------------------------------------------
+
+    def changed(self, changes: Changes, at_s: float) -> None:
+        """Record changes, of which the last has happened no later than ``at_s``."""
+        for path, (before, now) in changes.items():
+            if (change := self._change_of(path, at_s)) is None:
+                continue
+            change.changed_s, change.was_young = max(change.changed_s, at_s), False
+            if change.error:
+                change.error, change.retry_s = "", -math.inf
+            if change.order is not None and not change.order.is_growing:
+                if change.was_interrupted:  # it would be read all the time, and never to its end
+                    change.retry_s = at_s + min(10 * (at_s - change.ordered_s), settling.WARN_S)
+                change.order, change.was_interrupted = None, True
+            if not isinstance(now, ListedFile) or _size(now) < _size(before):
+                change.reference = change.order = change.put = None
+                change.has_grown, change.check_s = False, at_s + TRIAL_S
+            elif _size(now) > _size(before):
+                change.has_grown = True
+            if change.put is not None and not self._joins_round(path, change.put):
+                change.put = None
+
+    def doubt(self, path: str, now_s: float) -> None:
+        """Record that the bytes of a file may have changed, although its stamps have not."""
+        if isinstance(self._present.entries.get(path), ListedFile):
+            self._changes[path] = _Change(now_s, now_s, now_s + TRIAL_S, is_doubted=True)
+
+    def review(self, now_s: float) -> None:
+        """Record that the errors or the ignore files have changed."""
+        for path in [path for path in self._hidden if not self._present.hides(path)]:
+            self._change_of(path, now_s)
+
+    def pause(self, now_s: float) -> None:
+        """Begin all waits again, because the whole path was away until now."""
+        for change in self._changes.values():
+            change.since_s = change.changed_s = now_s
+
+    def _change_of(self, path: str, now_s: float) -> _Change | None:
+        """Return what is known about the change of a path, or None if nothing is to be done."""
+        now, old = self._present.entries.get(path), self._published.entries.get(path)
+        change = self._changes.get(path)
+        self._hidden.discard(path)
+        if now is None and old is not None and self._present.hides(path):
+            self._hidden.add(path)
+        elif now != old or (change is not None and change.is_doubted):
+            if change is None:
+                check_s = max(now_s + TRIAL_S, self._growing.get(path, now_s))
+                change = self._changes[path] = _Change(now_s, now_s, check_s)
+                if _size(now) >= _size(old) > 0:
+                    change.reference = self._published.hashed(path)
+            return change
+        self._changes.pop(path, None)
+        return None
+
+    def read(self, order: Order, reading: Reading, now_s: float) -> None:
+        """Record the result of an order."""
+        if not self.wants(order):
+            return
+        path, file, hashed = order.path, order.file, reading.hashed
+        change, old = self._changes[path], self._published.entries.get(path)
+        change.order, change.error = None, reading.error
+        if reading.error:
+            change.retry_s = now_s + RETRY_S + 10 * reading.spent_s
+        elif order.is_growing:
+            change.reference, change.has_grown = hashed, False
+            is_in_place = isinstance(old, ListedFile) and old.inode == file.inode
+            is_overwritten = is_in_place and _size(old) > 0 and path not in self._growing
+            wait_s = OVERWRITTEN_S if is_overwritten and not reading.has_grown else TRIAL_S
+            change.check_s = now_s + max(wait_s, _size(file) / GROWING_BYTES_S)
+            change.put = None
+            if hashed is not None and reading.has_grown:
+                change.put = Put(unproven(file, hashed.size), hashed.hashes, True)
+        elif hashed is None or not reading.is_unchanged:
+            change.changed_s = now_s
+        elif reading.is_young and not change.was_young:
+            change.changed_s, change.was_young = now_s, True
+        else:
+            is_longer = reading.has_grown or _size(old) == 0 < hashed.size
+            is_growth = is_longer and isinstance(old, ListedFile) and old.inode == file.inode
+            change.put = Put(file, hashed.hashes, is_growth)
+
+    def refuse_largest(self, batch: Batch, now_s: float) -> None:
+        """Record that the manifest with ``batch`` is too large. Its largest entries must wait."""
+        costs = {path: len(path) + len(put.hashes) for path, put in batch.items() if put.entry}
+        left = sum(costs.values()) / 4
+        for path in sorted(costs, key=costs.__getitem__, reverse=True):
+            if left > 0:
+                self._refuse(path, self._changes[path], now_s)
+                left -= costs[path]
+
+    def _refuse(self, path: str, change: _Change, now_s: float) -> None:
+        change.put, change.error = None, f"{self._place(path)} {TOO_LARGE}"
+        change.retry_s = now_s + max(GROWING_S, _size(self._present.entries.get(path)) / MIB)
+
+    def done(self, batch: Batch, scanned: Scanned, now_s: float) -> None:
+        """Record that ``scanned``, the version with ``batch``, is published."""
+        if scanned.encoded != self._published.scanned.encoded:
+            gap_s = QUIETS_PER_VERSION * settling.QUIET_S
+            self._version_s = max(self._version_s, now_s - (BURST - 1) * gap_s) + gap_s
+        if any(self._joins_round(path, put) for path, put in batch.items()):
+            self._round_s = now_s + GROWING_S
+        for path, put in batch.items():
+            if put.is_growth:
+                self._growing[path] = now_s + max(GROWING_S, _size(put.entry) / GROWING_BYTES_S)
+            elif path in self._growing:
+                old = self._published.hashed(path)
+                if old is None or old.hashes != put.hashes:
+                    del self._growing[path]
+        self._published.advance(batch, scanned)
+        for path, put in batch.items():
+            before = self._changes.pop(path, None)
+            if before is not None and before.is_doubted and before.put is not put:
+                self.doubt(path, now_s)
+            elif (change := self._change_of(path, now_s)) is not None and before is not None:
+                change.changed_s = before.changed_s
+
+    # -- what to do -------------------------------------------------------------------------------
+
+    def plan(self, being_written: Collection[str], now_s: float) -> Plan:
+        """Decide after a look at a path that has files."""
+        present, published = self._present.entries, self._published.entries
+        due = {
+            path: max(one.changed_s + self._quiet_s(path, being_written), one.retry_s)
+            for path, one in self._changes.items()
+        }
+        unsettled_rules = {
+            path.rpartition("/")[0]: due_s
+            for path, due_s in due.items()
+            if due_s > now_s and path.rpartition("/")[2] == IGNORE_FILE
+        }
+        missing = ((path, published.get(path)) for path in due if path not in present)
+        gone = {path: old for path, old in missing if isinstance(old, ListedFile)}
+        moved = {old.stamps: path for path, old in gone.items() if self._trusts_inodes}
+        orders, ready, times = list[Order](), dict[str, Put](), [*unsettled_rules.values()]
+        for path, change in [*self._changes.items()]:
+            now, due_s = present.get(path), due[path]
+            if unsettled_rules and path not in published and unsettled_rules.keys() & above(path):
+                continue
+            put: Put | None = Put(now)
+            if isinstance(now, ListedFile):
+                known = self._published.hashed(moved[now.stamps]) if now.stamps in moved else None
+                if known is not None and change.put is None and not change.is_doubted:
+                    change.put, change.order = Put(now, known.hashes), None
+                if change.order is None and (change.put is None or change.put.entry != now):
+                    times.append(self._order(path, change, now, due_s, now_s))
+                    orders += filter(None, [change.order])
+                if (put := change.put) is not None and self._joins_round(path, put):
+                    due_s = max(self._round_s, self._growing.get(path, now_s))
+            if put is not None and due_s > now_s:
+                times.append(due_s)
+            elif put is not None and self._change_of(path, now_s) is not None:
+                ready[path] = put
+        times += self._hold_old_names(ready, gone, now_s)
+        batch = fitting(ready, self._changes, published, present) if ready else {}
+        if batch and (at_s := self._next_version_s(batch, due, now_s)) > now_s:
+            batch, times = {}, [*times, at_s]
+        return Plan(orders, batch, min(times, default=math.inf))
+
+    def _quiet_s(self, path: str, being_written: Collection[str]) -> float:
+        old, now = self._published.entries.get(path), self._present.entries.get(path)
+        if now is not None and path in being_written:
+            return settling.WHILE_OPEN_S
+        has_gone = old is not None and now is None
+        return (
+            settling.AFTER_DELETION_S if has_gone or is_lost(path, old, now) else settling.QUIET_S
+        )
+
+    def _order(
+        self, path: str, change: _Change, now: ListedFile, settled_s: float, now_s: float
+    ) -> float:
+        """Give ``change`` an order if its file is to be read, or else return when that is."""
+        if change.reference is None:
+            growing_s = change.check_s if change.has_grown else math.inf
+        elif _size(now) > change.reference.size:
+            growing_s = max(change.check_s, self._round_s)
+        else:
+            growing_s = math.inf
+        if _size(now) > CHEAP_BYTES and self._is_appended(path, change):
+            settled_s = max(settled_s, self._round_s, self._growing[path])
+        if (at_s := min(settled_s, max(growing_s, change.retry_s))) > now_s:
+            return at_s
+        if not self._has_room(path, now):
+            self._refuse(path, change, now_s)
+            return change.retry_s
+        is_growing = settled_s > now_s
+        reference = change.reference if is_growing else self._published.hashed(path)
+        change.order, change.ordered_s = Order(path, now, reference, is_growing), now_s
+        return math.inf
+
+    def _is_appended(self, path: str, change: _Change) -> bool:
+        """Whether a file that is known to grow seems to have done so again."""
+        old, now = self._published.entries.get(path), self._present.entries.get(path)
+        if not (path in self._growing and isinstance(old, ListedFile)):
+            return False
+        is_intact = change.put is not None or (
+            change.reference is not None and change.reference.size == _size(old)
+        )
+        is_same = isinstance(now, ListedFile) and now.inode == old.inode
+        is_longer = _size(now) > _size(old) or (_size(now) == _size(old) and not old.stamps)
+        return is_intact and is_same and is_longer
+
+    def _joins_round(self, path: str, put: Put) -> bool:
+        is_part = isinstance(put.entry, ListedFile) and not put.entry.stamps
+        return put.is_growth and (is_part or path in self._growing)
+
+    def _has_room(self, path: str, now: ListedFile) -> bool:
+        scanned = self._published.scanned
+        added = _size(now) - _size(self._published.entries.get(path))
+        hash_bytes = added // scanned.manifest.piece_bytes * HASH_BYTES
+        return len(scanned.manifest.encode()) + hash_bytes <= LIMITS.manifest_bytes_max
+
+    def _hold_old_names(
+        self, ready: dict[str, Put], gone: Mapping[str, ListedFile], now_s: float
+    ) -> list[float]:
+        """Take the deletions out of ``ready`` whose files still wait under another name. Return
+        when that ends."""
+        old_names = {old.inode: path for path, old in gone.items() if path in ready and old.inode}
+        times = []
+        for path, change in self._changes.items() if old_names else ():
+            now = self._present.entries.get(path)
+            if path not in ready and isinstance(now, ListedFile) and now.inode in old_names:
+                until_s = self._changes[old_names[now.inode]].changed_s + RENAMED_S
+                if now_s < until_s or change.order is not None:
+                    del ready[old_names.pop(now.inode)]
+                    times.append(max(until_s, now_s + settling.QUIET_S))
+        return times
+
+    def _next_version_s(self, ready: Batch, due: Mapping[str, float], now_s: float) -> float:
+        """Return when ``ready`` is published. It waits briefly for what is about to be ready, so
+        that one command makes one version."""
+        first_s = min(min(due[path], now_s) for path in ready)
+        until_s, at_s = first_s + settling.QUIET_S / 2, self._version_s
+        has_round = any(self._joins_round(path, put) for path, put in ready.items())
+        for path, change in self._changes.items():
+            if change.order is not None:
+                if has_round and change.order.is_growing:
+                    at_s = max(at_s, min(change.ordered_s, until_s) + settling.QUIET_S)
+                else:
+                    at_s = max(at_s, min(until_s, change.ordered_s + settling.QUIET_S / 2))
+            elif due[path] <= until_s and not change.put:
+                is_brief = change.changed_s - change.since_s < settling.QUIET_S
+                at_s = max(at_s, due[path] if is_brief else at_s)
+        return at_s
+
+    def _place(self, path: str) -> str:
+        return f"{self._present.top}/{path}" if path else self._present.top
+
+
+def _size(entry: Entry | None) -> int:
+    return entry.source.size if isinstance(entry, ListedFile) else -1
