@@ -24,6 +24,7 @@ from peer.files.delivery import whole_file
 from peer.files.destination import part_path
 from peer.files.keeping import recover
 from peer.files.leftovers import remove_leftovers
+from peer.files.live import Live
 from peer.files.local_copy import LocalCopy
 from peer.files.partial import BeingFetched, is_held
 from peer.files.scan import scan
@@ -99,6 +100,24 @@ def test_a_version_arrives_and_the_next_one_replaces_it(
         assert held(folder / "copy") == held(source)
         assert os.listdir(folder) == ["copy"]  # noqa: PTH208
     assert not [one for one in caplog.messages if not one.startswith("deleted")]
+
+
+@on(*KINDS, "ignores case")
+@pytest.mark.parametrize("follows", [False, True])
+def test_a_live_version_arrives_without_the_file_that_nobody_serves(folder, tmp_path, follows):
+    written = WrittenVersions(folder / "copy") if follows else None
+    download(version(tmp_path, "one", "a/x", "a/y", "b/z"), folder / "copy", written=written)
+    second = version(tmp_path, "two", "a/x", "a/y", "c/z")
+    options = {"update": True, "written": written, "live": (live := Live())}
+    with closing(store_for(second, folder / "copy", **options)) as store:
+        for span in second.manifest.pieces.spans(1, 2):
+            store.put([span], memoryview(Path(second.sources[span.file].path).read_bytes()))
+        store.finish()
+    assert live.missing == {"a/x"}
+    assert held(folder / "copy") == held(tmp_path / "two") | {"a/x": b"onea/x"}
+    download(second, folder / "copy", written=written, live=Live())
+    assert held(folder / "copy") == held(tmp_path / "two")
+    assert os.listdir(folder) == ["copy"]  # noqa: PTH208
 
 
 @on(*KINDS)
