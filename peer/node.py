@@ -571,7 +571,8 @@ class Peer(FleetCalls, OriginCalls):
             BadRequest: An argument is invalid.
             NotFound: The name or version does not exist.
             NotTrusted: No accepted publisher signed the version.
-            NoSource: No peer sent the missing data in time.
+            NoSource: No peer sent the missing data in time. Of a live version, the complete files
+                have arrived if its ``missing`` names the others.
             LocalError: ``dest`` holds other files, or cannot be written.
             Cancelled: ``cancel`` was set.
             Unavailable: No tracker answered, or the cluster has no leader.
@@ -669,6 +670,8 @@ class Peer(FleetCalls, OriginCalls):
 
         Returns:
             A :class:`Following`, which gives a :class:`Fetched` for each complete version.
+            Without ``load``, a live version may lack the files in its ``missing``, and keeps the
+            edits in its ``edited``.
 
         Raises:
             BadRequest: An argument is invalid.

@@ -148,7 +148,7 @@ class Fetched(AsJson, _MaySeed):
     @property
     def is_serving(self) -> bool:
         """Whether this fetch seeds its files. That ends when it or its peer is closed, or a file
-        changes."""
+        changes. The seed of a subscriber outlasts edits of a live version."""
         seeding: Seeding | None = getattr(self, "_seeding", None)
         return seeding is not None and seeding.goes_on()
 
