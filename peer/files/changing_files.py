@@ -184,7 +184,7 @@ class ChangingFiles(LosingFiles):
     def inherit(self, file: int, other: ChangingFiles, number: int) -> None:
         """Lose what ``other`` has lost of its file ``number``, if that is the same hashing of the
         same file."""
-        if self._sources[file] is not other._sources[number]:
+        if self.manifest.files[file] is not other.manifest.files[number]:
             return
         run, theirs = self.manifest.pieces.pieces_of(file), other.manifest.pieces.pieces_of(number)
         with other._lock:

@@ -33,7 +33,6 @@ class LiveShare:
         self.top, self.now_s, self.activities = top, 1000.0, []
         self.versions = []
         """The time and the manifest of each published version."""
-        self.on_version = lambda manifest: None
         self.read_bytes = 0
         self._ends, self._look_s = ExitStack(), 0.0
         clock = SimpleNamespace(monotonic=lambda: self.now_s, sleep=self._sleep, time_ns=self._ns)
@@ -73,7 +72,7 @@ class LiveShare:
 
     def _may_read(self, path):
         try:
-            return bool(Path(path).stat().st_mode & 0o400)
+            return bool(Path(os.fsdecode(path)).stat().st_mode & 0o400)
         except OSError:
             return False
 
@@ -144,7 +143,6 @@ class LiveShare:
         content = self.shared.record.content
         if not self.versions or self.versions[-1][1].id != content:
             self.versions.append((self.now_s, self.served.manifest))
-            self.on_version(self.manifest)
 
     @property
     def served(self):

@@ -369,8 +369,10 @@ class Waiting:
         for path, change in self._changes.items() if old_names else ():
             now = self._present.entries.get(path)
             if path not in ready and isinstance(now, ListedFile) and now.inode in old_names:
-                until_s = self._changes[old_names[now.inode]].changed_s + RENAMED_S
-                if now_s < until_s or change.order is not None:
+                old_name = old_names[now.inode]
+                until_s = self._changes[old_name].changed_s + RENAMED_S
+                is_shorter = _size(now) < _size(gone[old_name])  # a new file has got the inode
+                if not is_shorter and (now_s < until_s or change.order is not None):
                     del ready[old_names.pop(now.inode)]
                     times.append(max(until_s, now_s + settling.QUIET_S))
         return times

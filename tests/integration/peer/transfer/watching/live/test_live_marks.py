@@ -1,5 +1,7 @@
 """Only the versions of a live share have its mark."""
 
+import asyncio
+
 import pytest
 
 import peer
@@ -21,6 +23,14 @@ def test_a_live_share_marks_its_versions(ann, docs):
     with peer.share(docs, live=True, meta={"by": "ann"}):
         record = ann.client.lookup("docs")
     assert record.is_live and record.meta == {"by": "ann", LIVE_KEY: "true"}
+
+
+def test_the_asynchronous_peer_shares_live(ann, docs):
+    async def main():
+        async with peer.AsyncPeer() as one, one.share(docs, live=True) as shared:
+            return shared.record
+
+    assert asyncio.run(main()).is_live
 
 
 @pytest.mark.parametrize("meta", [None, {"by": "ann"}])

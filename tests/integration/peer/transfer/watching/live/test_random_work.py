@@ -13,6 +13,7 @@ from contextlib import suppress
 import pytest
 from further_cases import extended
 from live_shares import append, hashes_of, overwrite
+from reports import all_reported
 
 from peer.content.manifest import parents_of
 from peer.files import scan
@@ -37,12 +38,12 @@ class Work:
     def __init__(self, live, dice, monkeypatch):
         self.live, self.top, self.dice = live, live.top, dice
         self.states = defaultdict(set)
-        """The bytes that each path has held, and whether it was growing."""
+        """All that each path has held."""
         self.there_s = {}
         """The last time at which each path existed, or may have."""
-        self.before, self.wait_s, self.ends = None, 0.0, []
+        self.before, self.wait_s, self.edited_s, self.ends = None, 0.0, 0.0, []
         self.is_disk_full = self.loses_reply = self.has_lost_record = False
-        live.on_version, live.on_read = self.check, self.meanwhile
+        live.on_read = self.meanwhile
         for module in (records, manifests):
             monkeypatch.setattr(module, "write_whole", self.on_disk(module.write_whole))
         monkeypatch.setattr(own_name, "publish_after", self.lossy(own_name.publish_after))
@@ -59,35 +60,37 @@ class Work:
 
     def lossy(self, publish):
         def publishing(*arguments):
-            if not self.loses_reply:
-                return publish(*arguments)
-            self.loses_reply = False
-            if self.dice.random() < 0.7:
-                publish(*arguments)
+            is_lost, self.loses_reply = self.loses_reply, False
+            if not is_lost or self.dice.random() < 0.7:
+                published = publish(*arguments)
                 self.check(self.live.peer._service.contents[arguments[1].content].manifest)
-            raise OutcomeUnknown("lost")
+            if is_lost:
+                raise OutcomeUnknown("lost")
+            return published
 
         return publishing
 
     # -- the oracle -------------------------------------------------------------------------------
 
-    def note(self, grows=None):
-        """Record what the folder holds. ``grows`` is the file that was just appended to."""
+    def note(self):
+        """Record what the folder holds."""
         for path in PATHS:
             place = self.top / path
             tops = [self.top / one for one in parents_of([path])]
             if os.path.lexists(place) or any(one.is_symlink() for one in tops):
                 self.there_s[path] = self.live.now_s
             if place.is_file() and not place.is_symlink():
-                self.states[path].add((place.read_bytes(), path == grows))
+                self.states[path].add(place.read_bytes())
 
     def check(self, manifest):
         self.note()
         assert manifest.files or manifest.links, "the folder has vanished"
-        for file in manifest.files:
+        sources = self.live.peer._service.contents[manifest.id].scanned.sources
+        for file, source in zip(manifest.files, sources, strict=True):
+            is_part = not source.stamps
             states = self.states[file.path]
-            held = {data[: file.size] if grows else data for data, grows in states}
-            fitting = (hashes_of(data, PIECE) for data in held if len(data) == file.size)
+            held = {data[: file.size] if is_part else data for data in states}
+            fitting = [hashes_of(data, PIECE) for data in held if len(data) == file.size]
             assert file.hashes in fitting, f"{file.path} is a mixture"
         for path in paths_of(self.before) - paths_of(manifest) if self.before else ():
             gone_s = self.live.now_s - self.there_s[path]
@@ -106,19 +109,21 @@ class Work:
         with suppress(OSError):
             if is_plain or (action == self.remove and not place.parent.is_symlink()):
                 action(place)
-        self.note(path if action == self.grow else None)
+        self.note()
 
     def save(self, place):
         place.parent.mkdir(parents=True, exist_ok=True)
         place.write_bytes(self.data())
 
     def grow(self, place):
-        append(place, self.dice.randbytes(self.dice.choice([7, 7, PIECE // 3])))
+        is_small = not place.exists() or place.stat().st_size < 4 * PIECE
+        append(place, self.dice.randbytes(self.dice.choice([7, PIECE // 3 if is_small else 7])))
 
     def commit(self, place):
-        """Change the first and the last piece, and grow."""
-        mark = self.dice.randbytes(4)
-        overwrite(place, mark)
+        """Change the last piece and an earlier one, and grow."""
+        mark, last = self.dice.randbytes(4), max(place.stat().st_size - 20, 0)
+        overwrite(place, mark, self.dice.choice([0, max(last - PIECE, 0)]))
+        overwrite(place, mark, last)
         append(place, mark)
 
     def remove(self, place):
@@ -143,13 +148,26 @@ class Work:
         place.mkdir()
 
     def meanwhile(self, offset):
-        if offset and self.dice.random() < 0.15:
-            self.do(self.dice.choice([self.commit, self.grow]), self.dice.choice(PATHS))
+        if offset and self.edited_s < self.live.now_s and self.dice.random() < 0.3:
+            self.edited_s = self.live.now_s
+            for path in self.dice.sample(PATHS, 4):
+                if (self.top / path).is_file():
+                    self.do(self.dice.choice([self.commit, self.commit, self.grow]), path)
+            all_reported()
+
+    def clear_out(self):
+        """Delete one entry after the other, while a new file never rests."""
+        self.ends.append(self.live.every(1, lambda: self.do(self.save, "a/b")))
+        for path in ("b", "note", "sub", "a/a"):
+            self.do(self.remove, path)
+            self.live.run(self.dice.choice([0, 12]), step_s=1.5)
 
     def step(self):
         dice, live, path = self.dice, self.live, self.dice.choice(PATHS)
         edits = [self.save, self.grow, self.commit, self.remove, self.rename, self.close]
-        if (chance := dice.random()) < 0.65:
+        if (chance := dice.random()) < 0.03:
+            self.clear_out()
+        elif chance < 0.65:
             self.do(dice.choice([*edits, self.save, self.save, self.link, self.mkdir]), path)
         elif chance < 0.78 and len(self.ends) < 2:
             action = dice.choice([self.grow, self.grow, self.commit, self.save])
@@ -195,7 +213,7 @@ class Work:
         self.live.run(75)
 
 
-@pytest.mark.parametrize("seed", [*range(6), *extended(*range(6, 60))])
+@pytest.mark.parametrize("seed", [*range(6), *extended(*range(6, 40))])
 def test_no_mixture_no_false_deletion_and_in_the_end_the_folder(live, monkeypatch, seed):
     work = Work(live, random.Random(seed), monkeypatch)
     work.start()

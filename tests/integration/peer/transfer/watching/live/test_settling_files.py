@@ -1,5 +1,6 @@
 """If a test here fails, a file of a live share holds up another, or looks deleted and is not."""
 
+import mmap
 import os
 import shutil
 import socket
@@ -16,6 +17,7 @@ from peer.limits import ManifestLimits
 from peer.transfer.watching import own_name
 from peer.transfer.watching.live import waiting
 from tracker_raft import OutcomeUnknown, Unavailable
+from tracker_raft.support.system.inotify import Inotify
 
 pytestmark = [pytest.mark.full, pytest.mark.tracker_cluster(nodes=1)]
 PIECE = 512 * 1024
@@ -273,6 +275,28 @@ def test_after_a_failed_write_it_keeps_what_colleagues_have(live, docs, monkeypa
     (docs / "new").write_text("new")
     assert "new" in live.run(15).sizes and live.has("note", b"two" if has_happened else b"one")
     assert live.peer.client.lookup("docs@latest").content == live.manifest.id
+
+
+def test_it_works_without_notifications(live, docs, monkeypatch):
+    def limited(queue, path, mask):
+        return -1 if path.startswith(bytes(docs)) else add(queue, path, mask)
+
+    add = Inotify.add
+    monkeypatch.setattr(Inotify, "add", limited)
+    live.start().every(1, lambda: append(docs / "log"))
+    (docs / "note").write_text("two")
+    (docs / "sub").chmod(0)
+    assert live.run(4).has("note", b"two")
+    assert {*live.run(30).sizes} == {"log", "note", "sub/report"}
+
+
+def test_bytes_that_change_under_their_stamps_are_published(live, docs):
+    with (docs / "note").open("r+b") as file, mmap.mmap(file.fileno(), 0) as mapped:
+        mapped[:] = b"one"  # only the first write to a page changes the stamps
+        content = live.start().run(1).served
+        mapped[:] = b"two"
+        content.verify([*content.manifest.pieces.spans(0, 1)])
+        assert live.run(3).has("note", b"two") and live.served.complete
 
 
 def test_an_idle_share_reads_nothing(live, docs):
