@@ -7,7 +7,7 @@ import pytest
 from ports import free_pair
 from processes import python
 
-from peer.transfer.watching.left_out import EDITORS_FILES
+from peer.transfer.watching.left_out import DESKTOPS_DIRECTORIES, DESKTOPS_FILES, EDITORS_FILES
 
 DOCS = Path(__file__).parents[2] / "docs"
 
@@ -34,6 +34,7 @@ def test_the_guide_to_sharing_runs(own_machine, monkeypatch):
     assert (own_machine / "Downloads/Reports/q1.txt").read_text() == "good"
 
 
-def test_the_guide_names_each_file_of_editors_that_is_left_out():
-    text = (DOCS / "sharing.md").read_text(encoding="utf-8")
-    assert [one for one in EDITORS_FILES if f"`{one}`" not in text] == []
+def test_the_manual_names_each_file_of_editors_and_desktops_that_is_left_out():
+    text = (DOCS / "reference/shares.md").read_text(encoding="utf-8").replace("\\r", "\r")
+    left_out = *EDITORS_FILES, *DESKTOPS_FILES, *DESKTOPS_DIRECTORIES
+    assert [one for one in left_out if f"`{one}`" not in text] == []
