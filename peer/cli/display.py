@@ -135,7 +135,7 @@ def print_fetched(fetched: Fetched, peer: str, as_json: bool) -> None:
     local += f", {size(fetched.holes)} of it holes" if fetched.holes else ""
     local += ", by the agent" if fetched.by_agent else ""
     not_sent = fetched.bytes_resumed + fetched.bytes_repeated + fetched.holes
-    rate = size((fetched.bytes - not_sent) / fetched.seconds)
+    rate = size(max(fetched.bytes - not_sent, 0) / fetched.seconds)
     source = _peers(fetched.peers)
     if fetched.bytes_read:
         source = f"its origin{f' and {source}' if fetched.peers else ''}"

@@ -130,7 +130,10 @@ def _plan(meant: Meant, given: dict[str, Any]) -> tuple[str, str]:
     may_replace = given["update"] and not (given["include"] or given["exclude"])
     if may_replace or _only_adds(top, meant.path):
         options.append("--update")
-    return str(top / meant.path), get_command(meant.folder, meant.path, options)
+    place = str(top / meant.path)
+    if "--update" not in options and os.path.lexists(place):
+        place += ", which exists; to replace it, add --update"
+    return place, get_command(meant.folder, meant.path, options)
 
 
 def _holds_working_directory(top: Path) -> bool:

@@ -131,9 +131,9 @@ def compile_patterns(patterns: Sequence[str]) -> Patterns:
     if len(patterns) > PATTERNS_MAX:
         raise BadRequest(f"{len(patterns)} patterns, limit {PATTERNS_MAX}")
     if all(one.isascii() and "?" not in one and "[" not in one for one in patterns):
-        return Patterns(_matcher(patterns))  # composing a path gives these no further match
-    composed = _matcher([normalize("NFC", one) for one in patterns])
-    written = _matcher([one for one in patterns if not re.search(_ACCENT_IN_CLASS, one)])
+        return Patterns(as_written(patterns))  # composing a path gives these no further match
+    composed = as_written([normalize("NFC", one) for one in patterns])
+    written = as_written([one for one in patterns if not re.search(_ACCENT_IN_CLASS, one)])
 
     def fullmatch(path: str) -> object:
         if path.isascii():
@@ -153,7 +153,7 @@ def spelled_by(patterns: Sequence[str], paths: Sequence[str]) -> Sequence[str]:
     ``patterns`` match as they are written. Return any other ``paths`` unchanged."""
     if len(paths) < 2 or len({normalize("NFC", path) for path in paths}) > 1:
         return paths
-    return [*filter(_matcher(split_patterns(patterns)[0]), paths)] or paths
+    return [*filter(as_written(split_patterns(patterns)[0]), paths)] or paths
 
 
 def unmeant_twins(patterns: Sequence[str], paths: Iterable[str]) -> set[str]:
@@ -166,7 +166,8 @@ def unmeant_twins(patterns: Sequence[str], paths: Iterable[str]) -> set[str]:
     return {one for all_ in twins.values() for one in {*all_} - {*spelled_by(patterns, all_)}}
 
 
-def _matcher(patterns: Sequence[str]) -> Callable[[str], object]:
+def as_written(patterns: Sequence[str]) -> Callable[[str], object]:
+    """Return a test for paths that takes the form of each accent as it is written."""
     text = "|".join(f"(?:{_translate(pattern)})" for pattern in patterns)
     return re.compile(text, re.DOTALL).fullmatch
 

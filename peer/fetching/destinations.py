@@ -112,13 +112,15 @@ class Destinations:
             record.size >= CONTENT_BYTES_MIN or record.manifest_bytes >= RECORDED_MANIFEST_BYTES
         )
         is_stored = request.link or request.will_move or options.local is not None
-        if (options.update or is_large) and not is_stored:
+        if (options.update or is_large or options.live is not None) and not is_stored:
             with LATE_IMPORT:
                 from peer.files.inventory import Inventory
             manifests = None if options.written is None else options.written.manifests
             name = "" if record is None else record.name
             inventory = Inventory(place, verify=request.verify, manifests=manifests, name=name)
             options = replace(options, inventory=inventory)
+            if options.live is not None:
+                options.live.updates_copy = inventory.is_of_this_name
         return replace(request, options=options)
 
     def delivered(self, place: Path, content: bytes) -> Manifest | None:

@@ -32,7 +32,7 @@ from peer.files.missing import NoSuchVersion
 from peer.files.partial import BeingFetched, PartialChanged
 from peer.files.scan import Scanned
 from peer.progress import Fetched, with_seeding
-from peer.transfer.download.downloader import Cancelled
+from peer.transfer.download.downloader import Cancelled, NoSource
 from peer.transfer.download.request import FetchRequest, ResolvedRequest
 from peer.transfer.download.time_limits import for_trackers
 from tracker_raft.errors import BadRequest, LocalError, NotFound
@@ -89,8 +89,7 @@ class Fetcher:
             if found.record is not None and found.record.is_live:
                 with LATE_IMPORT:
                     from peer.fetching.live_versions import live_for
-                if live := live or live_for(request, self.sources.timeout_s(request)):
-                    live.begin()
+                live = live or live_for(request, self.sources.timeout_s(request))
                 request = replace(request, options=replace(request.options, live=live))
             wanted = self.destinations.choose(request, found)
             if wanted.options.update and not wanted.follows:
@@ -101,8 +100,8 @@ class Fetcher:
         fetched = self._moving_on(request, found, attempt)
         if fetched.missing and not request.follows:
             with LATE_IMPORT:
-                from peer.fetching.live_versions import not_served
-            raise not_served(fetched, remedy=True)
+                from peer.fetching.live_versions import UPDATE_LATER, not_served
+            raise not_served(fetched, UPDATE_LATER)
         return fetched
 
     def _moving_on(
@@ -168,6 +167,12 @@ class Fetcher:
             if (explained := with_remedy(error, wanted)) is error:
                 raise
             raise explained from None
+        except NoSource as error:
+            if wanted.options.live is not None and wanted.record is not None:
+                with LATE_IMPORT:
+                    from peer.fetching.live_versions import name_earlier_version
+                name_earlier_version(error, self.sources.trackers, wanted.record)
+            raise
         finally:
             if request.options.inventory is not None:
                 request.options.inventory.forget()
@@ -198,6 +203,8 @@ class Fetcher:
             copy = replace(copy, inventory=request.options.inventory)
         repairs = 0
         while True:
+            if request.options.live is not None:
+                request.options.live.begin()
             copy.wait_for_others()
             if request.cancelled() and not os.path.lexists(path):
                 raise Cancelled(f"cancelled; {path} was not created")

@@ -9,7 +9,7 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
-from peer.content.manifest import Manifest
+from peer.content.manifest import Kind, Manifest
 from peer.fetching.sources import Sources
 from peer.files.destination import exists, explained, is_vacant
 from peer.files.inventory import Inventory
@@ -61,13 +61,13 @@ def _recognise_earlier(
     sources: Sources, request: ResolvedRequest, written: WrittenVersions
 ) -> None:
     """Add to ``written`` the earlier versions of the name whose files may be at the destination.
-    This is needed only if the destination has no such record yet."""
+    The trackers are asked only if the destination has no such record yet."""
     place = request.destination
-    if written.manifests:
-        return
     inventory = request.options.inventory or Inventory(place)
-    if inventory.version is not None and inventory.is_of_this_name:
-        written.add(inventory.version)  # a fetch has made this copy
+    last = inventory.version
+    if last is not None and last.id not in written.manifests and inventory.is_of_this_name:
+        written.add(last)  # a fetch has made or updated this copy
+    if written.manifests:
         return
     if request.record is None or request.offline:
         return
@@ -155,10 +155,12 @@ def with_edits(
 
 
 def lacks_entries(manifest: Manifest, top: Path) -> bool:
-    """Return whether a file, a symlink or an empty directory of ``manifest`` is gone from the
-    directory ``top``."""
+    """Return whether a file, a symlink or an empty directory of ``manifest`` is gone from ``top``.
+    It is not if the directory that held them has gone, as it does with its disk."""
+    if manifest.kind is Kind.FILE:
+        return top.parent.is_dir() and not os.path.lexists(top)
     places = (f"{top}/{one.path}" for one in manifest.files)
-    return _lacks_rest(manifest, top) or not all(map(os.path.lexists, places))
+    return top.is_dir() and (_lacks_rest(manifest, top) or not all(map(os.path.lexists, places)))
 
 
 def _lacks_rest(manifest: Manifest, top: Path) -> bool:

@@ -2,20 +2,28 @@
 
 from __future__ import annotations
 
+import math
+from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
 from peer.files.live import Live
 from peer.progress import Fetched
+from peer.trackers import Trackers
 from peer.transfer.download.downloader import NoSource
 from peer.transfer.download.request import FetchRequest
-from tracker_raft.protocol.commands import parse_content_hex
+from tracker_raft.errors import P2PError
+from tracker_raft.protocol.commands import FileRecord, parse_content_hex
 from tracker_raft.support.output.units import first_few
 
 WAIT_PART: Final = 1 / 2
-"""A single fetch waits for this part of its time-out for the next version, before it does without
-the files that nobody serves. A follower does not wait, because it tries again."""
+"""A single fetch waits for this part of its time-out or deadline for the next version, before it
+does without the files that nobody serves. A follower tries again instead."""
 NAMED_MAX: Final = 10
+EARLIER_MAX: Final = 10
+"""How many earlier versions an error looks at."""
+ASK_S: Final = 1.0
+UPDATE_LATER: Final = ". To get the rest, repeat the fetch later with --update (update=True)"
 
 
 def live_for(request: FetchRequest, timeout_s: float) -> Live | None:
@@ -23,22 +31,42 @@ def live_for(request: FetchRequest, timeout_s: float) -> Live | None:
     and programs that load a version do. So does a content id, which any publisher could mark."""
     if request.follows:
         return Live()
-    is_named = request.moves_on and parse_content_hex(request.name) is None
-    return Live(WAIT_PART * timeout_s) if is_named and request.options.local is None else None
+    if not request.moves_on or parse_content_hex(request.name) or request.options.local is not None:
+        return None
+    return Live(WAIT_PART * min(timeout_s, math.inf if request.left_s is None else request.left_s))
 
 
 def with_left_out(fetched: Fetched, live: Live) -> Fetched:
-    return replace(fetched, missing=(*sorted(live.missing),), edited=(*sorted(live.edited),))
+    return replace(
+        fetched,
+        missing=(*sorted(live.missing),),
+        edited=(*sorted(live.edited),),
+        bytes_resumed=min(fetched.bytes_resumed, fetched.bytes),
+    )
 
 
-def not_served(fetched: Fetched, *, remedy: bool) -> NoSource:
+def not_served(fetched: Fetched, remedy: str = "") -> NoSource:
     """Return the error about the missing files of ``fetched``."""
     named = first_few([*map(repr, fetched.missing)], NAMED_MAX)
-    text = (
-        f"no peer has {named}, which the owner may still be writing; all other files are in "
-        f"{fetched.path}"
+    error = NoSource(
+        f"no peer has {named}; the owner is still writing, or has left. All other files are in "
+        f"{fetched.path}{remedy}"
     )
-    later = ". To get the rest, repeat the fetch later with --update (update=True)"
-    error = NoSource(text + later * remedy)
     error.missing = fetched.missing
     return error
+
+
+def name_earlier_version(error: NoSource, trackers: Trackers, record: FileRecord) -> None:
+    """Add the newest served version to ``error``, if nobody serves ``record``. Its owner may have
+    left before any follower had it."""
+    with suppress(P2PError):
+        kept = trackers.versions(record.name, deadline_s=ASK_S)
+        earlier = [one for one in reversed(kept) if one.version < record.version][:EARLIER_MAX]
+        for one in (record, *earlier):
+            if trackers.peers(one.content, deadline_s=ASK_S).peers:
+                if one is not record:
+                    error.message += (
+                        f". Its owner may have left; an earlier version is served: {one.versioned}"
+                    )
+                    error.args = (error.message,)
+                return

@@ -93,8 +93,6 @@ class Delivery:
     def begin(self, on_piece: OnPiece) -> None:
         """Clear up after a killed follower, and narrow the partial to what the destination lacks.
         Call it before the free space is checked. ``on_piece`` may raise to end the hashing."""
-        if self._live is not None:
-            self._live.begin()
         if self._written is not None:
             with LATE_IMPORT:
                 from peer.files.keeping import clear_killed_switch  # only followers load it

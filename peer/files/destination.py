@@ -32,6 +32,7 @@ import sys
 import unicodedata
 from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from peer.content.manifest import Manifest, parents_of
 from peer.files.mounts import is_mount_point, keeps_modes, keeps_names, mount_below, type_name
@@ -40,6 +41,9 @@ from tracker_raft.errors import BadRequest, LocalError
 from tracker_raft.protocol.commands import FileRecord, parse_content_hex, split_reference
 from tracker_raft.support.system.late_imports import LATE_IMPORT
 from tracker_raft.support.system.streams import UTF8_HINT, names_are_utf8
+
+if TYPE_CHECKING:
+    from peer.files.live import Live
 
 PART_NAME_BYTES_MAX = 200
 """The most bytes of the final name that go into the temporary name, which must stay below 255
@@ -233,12 +237,15 @@ def require_directory(path: Path) -> None:
         raise LocalError(f"cannot make {path}: {reason}; nothing was fetched") from error
 
 
-def check_destination(destination: Path, *, update: bool = False, keeps: bool = False) -> None:
+def check_destination(
+    destination: Path, *, update: bool = False, keeps: bool = False, live: Live | None = None
+) -> None:
     """Refuse a destination that could not be written at the end, before anything is fetched.
 
     Raises :class:`LocalError` if the destination exists (with ``update``: if it is the working
     directory), or if its directory is missing or read-only. An empty directory is accepted.
     ``keeps`` says that a follower writes, which need not replace a directory as a whole.
+    ``live`` is given for a live version.
     """
     parent = destination.parent
     try:
@@ -262,7 +269,7 @@ def check_destination(destination: Path, *, update: bool = False, keeps: bool = 
             _check_file_or_directory(destination)
             if not update:
                 raise _occupied(destination)
-            _check_replaceable(destination)
+            _check_replaceable(destination, stays=live is not None and live.updates_copy)
             fills = is_filled(destination)
         if fills:
             parent = destination
@@ -306,11 +313,11 @@ def _check_file_or_directory(destination: Path) -> None:
         )
 
 
-def _check_replaceable(destination: Path) -> None:
+def _check_replaceable(destination: Path, *, stays: bool) -> None:
     """Raise :class:`LocalError` if the destination could not be replaced, or not without harm."""
     # A user who writes "." means "in here", as with cp; everything here would be replaced.
     if is_directory(destination):
-        if _works_in(destination):
+        if _works_in(destination) and not stays:
             raise LocalError(
                 f"{destination} is the working directory, or one above it, and would be "
                 f"replaced as a whole; nothing was fetched. To update a copy, leave it first, and "

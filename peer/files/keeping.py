@@ -242,7 +242,7 @@ class _Switch:
         names = set(os.listdir(place := self._top / path))  # noqa: PTH208
         hidden = {one: name for one in names if (name := displaced_name(one)) is not None}
         for one, name in hidden.items():
-            if not self._is_needed(_join(path, one)):
+            if not self._written.lists(_join(path, one)):
                 self._files.recover(place / name, _join(path, name))
         return set(os.listdir(place)) if hidden else names  # noqa: PTH208
 

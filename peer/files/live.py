@@ -27,6 +27,9 @@ class Live:
         """The files that were given up. The destination lacks them, or has an older state."""
         self.edited: set[str] = set()
         """The entries that stay as the follower's user has changed them."""
+        self.updates_copy = False
+        """Whether a fetch of this name has made the destination. Only then may an update run in
+        it, since ``-o .`` might otherwise mean a folder that is to get one more entry."""
         self._left_s, self._unbroken_s = wait_s, 0.0
 
     def begin(self) -> None:

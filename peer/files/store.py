@@ -165,7 +165,7 @@ class PieceFiles(Movable):
         self._unwritable = False
         self._is_sealed = False
         """Whether all writes are over, so that the files may have a read-only mode."""
-        check_destination(destination, update=update, keeps=written is not None)
+        check_destination(destination, update=update, keeps=written is not None, live=live)
         check_kind(destination, tree=self._tree)
         usual = part_path(destination, content)
         check_names(manifest, usual)

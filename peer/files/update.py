@@ -90,7 +90,8 @@ class Update:
         self.arriving: set[str] = set()
         """The other files, once the partial is complete."""
         self.linked: list[str] = []
-        self._held: set[str] = set()
+        self._held: set[str] | None = None
+        """The entries of the partial, once it is complete."""
         self.steps = Steps([], set())
         self.only_step: str | None = None
         """The step in which a follower changes everything, or None if it must merge."""
@@ -207,7 +208,7 @@ class Update:
             return set()
         wanted = differing & self._wanted
         edits = {x for x in wanted if found.has(x) and written.owner_has_left(x, self._manifest)}
-        return edits | (wanted - self._held) if self._held else edits
+        return edits if self._held is None else edits | (wanted - self._held)
 
     @cached_property
     def _by_mode(self) -> bool:
@@ -230,11 +231,11 @@ class Update:
 
         Raises :class:`PartialChanged` if the partial lacks something that differs by now.
         """
-        held = self._partial.selected
-        self._held = {manifest.files[number].path for number in held.files}
-        self._held.update(self._partial.directories, (link.path for link in held.links), [""])
+        selected = self._partial.selected
+        held = self._held = {manifest.files[number].path for number in selected.files}
+        held.update(self._partial.directories, (link.path for link in selected.links), [""])
         self._last = last = self._compare(manifest, self._survey(), on_piece, surely=True)
-        if lacking := (last.differences.paths & self._wanted) - self._held:
+        if lacking := (last.differences.paths & self._wanted) - held:
             raise self._upset(min(lacking))
         steps, self.only_step = self._planner.plan(last, is_complete=True)
         new = [step for step in steps if step in self._wanted]
@@ -242,18 +243,18 @@ class Update:
         replaced = at_or_below(new, self._directories)
         directories = sorted(replaced.union(self._directories & last.differences.ways.keys()))
         for directory in directories:
-            if directory not in self._held:
+            if directory not in held:
                 self._partial.make_directory(directory)
         files = self._files - self._left_out()
         unchanged = files - last.differences.paths
         moved = self._files_in(replaced, unchanged)
-        for path in (unchanged & self._held) - moved:
+        for path in (unchanged & held) - moved:
             os.unlink(self._partial.path_of(path))
-        self.staying = unchanged - (moved & self._held)
+        self.staying = unchanged - (moved & held)
         self.arriving = files - self.staying
-        for path in sorted(moved - self._held):
+        for path in sorted(moved - held):
             self._link(path)
-        self._keep_symlinks_and_directories(replaced)
+        self._keep_symlinks_and_directories(replaced, held)
         return [self._partial.path_of(directory) for directory in sorted(replaced)]
 
     def _link(self, path: str) -> None:
@@ -270,12 +271,12 @@ class Update:
         if not same_but_change_time(now, before):
             raise self._upset(path)
 
-    def _keep_symlinks_and_directories(self, replaced: set[str]) -> None:
+    def _keep_symlinks_and_directories(self, replaced: set[str], held: set[str]) -> None:
         """Give the unchanged entries that cannot be linked their old times."""
         found, differences = self._last.found, self._last.differences
         links = [one for one in self._selected.links if parent_of(one.path) in replaced]
         for link in links:
-            if link.path not in self._held:
+            if link.path not in held:
                 os.symlink(link.target, self._partial.path_of(link.path))
         for path in chain((link.path for link in links), replaced):
             if path not in differences and (old := found.others.get(path)) is not None:

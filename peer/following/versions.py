@@ -126,8 +126,7 @@ class Versions:
         self._deleted_due_s = time.monotonic() + DELETED_S[0]
 
     def _has_lost(self, live: Fetched) -> bool:
-        """A folder that has gone as a whole stays away until the next version."""
-        if (began_s := time.monotonic()) < self._deleted_due_s or not live.path.is_dir():
+        if (began_s := time.monotonic()) < self._deleted_due_s:
             return False
         manifest = self._destinations.delivered(live.path, live.content)
         has_lost = manifest is not None and lacks_entries(manifest, live.path)
@@ -165,7 +164,7 @@ class Versions:
             options.on_version(record)
             yield fetched
         if fetched.missing:
-            yield Failure(record, not_served(fetched, remedy=False))
+            yield Failure(record, not_served(fetched))
 
     def _request(self, meaning: Meaning, key: bytes, watch: CancelWhenSuperseded) -> FetchRequest:
         options, record = self._options, meaning.record

@@ -108,8 +108,8 @@ class AgentFetch:
         :meth:`Download.run`."""
         assert self._direct is not None
         wanted = self._wanted
-        keeps = wanted.options.written is not None
-        check_destination(wanted.destination, update=wanted.options.update, keeps=keeps)
+        keeps, live = wanted.options.written is not None, wanted.options.live
+        check_destination(wanted.destination, update=wanted.options.update, keeps=keeps, live=live)
         try:
             with self._handing_over():
                 return self._run(time.monotonic())

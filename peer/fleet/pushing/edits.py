@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence
 
 import msgpack
 
-from peer.content.file_filter import compile_patterns
+from peer.content.file_filter import as_written
 from peer.content.manifest import FileEntry, Kind, Manifest, Symlink, parents_of
 from tracker_raft.errors import Conflict
 
@@ -29,7 +29,7 @@ def entries_of(manifest: Manifest) -> dict[str, Entry]:
 
 
 def matching(manifest: Manifest, patterns: Sequence[str]) -> list[str]:
-    return [*filter(compile_patterns(patterns).fullmatch, entries_of(manifest))]
+    return [*filter(as_written(patterns), entries_of(manifest))]
 
 
 def first_difference(one: Files, other: Files) -> str | None:
@@ -42,7 +42,7 @@ class Edits:
 
     def __init__(self, added: Manifest, remove: Sequence[str] = ()) -> None:
         self._added, self._own = added, files_of(added)
-        self._matches = compile_patterns(remove).fullmatch
+        self._matches = as_written(remove)
 
     def _goes(self, path: str) -> bool:
         return bool(self._matches(path))

@@ -98,7 +98,7 @@ def copy_out(
     manifest = scanned.manifest
     selected = select_files(manifest, include)
     tree = manifest.kind is Kind.TREE
-    check_destination(destination, update=update, keeps=written is not None)
+    check_destination(destination, update=update, keeps=written is not None, live=live)
     check_kind(destination, tree=tree)
     usual = part_path(destination, content_id(scanned.encoded or manifest.encode()))
     check_names(manifest, usual)

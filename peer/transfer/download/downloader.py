@@ -357,8 +357,8 @@ class Download:
                 self.changed.notify_all()
 
     def _run(self) -> Fetched:
-        keeps = self._options.written is not None
-        check_destination(self._destination, update=self._options.update, keeps=keeps)
+        keeps, live = self._options.written is not None, self._options.live
+        check_destination(self._destination, update=self._options.update, keeps=keeps, live=live)
         started_s = time.monotonic()
         seconds = None
         take_in, selection = self._connections.take_in, self._peers.order.selection

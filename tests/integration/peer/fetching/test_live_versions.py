@@ -2,16 +2,20 @@
 
 import os
 from contextlib import nullcontext
+from pathlib import Path
 
 import pytest
 from edited_trees import EDITS, LARGE, OLD, described, edited, inodes
 from live_folders import NAME, lab_in
 from store_driver import PIECE
+from waiting import LIMIT_S
 
 from peer import NoSource
+from peer.fetching import live_versions
 from peer.files import keeping
 from peer.files.destination import partials_at
 from peer.files.written import record_directory
+from tracker_raft.errors import LocalError
 from tracker_raft.support.system import syscalls
 
 WORK = {"report": "one", "config": "ann", "tables/a": "1,2"}
@@ -147,6 +151,46 @@ def test_a_version_that_is_not_live_sets_every_edit_aside(lab):
     lab.publish(second := WORK | {"report": "two"}, is_live=False)
     lab.follow()
     assert described(lab.copy) == second | {"config.kept": "bob"}
+
+
+def test_what_an_update_has_brought_is_no_edit(lab, monkeypatch):
+    monkeypatch.setenv("P2P_HASH_CACHE", str(lab.top / "hashes"))
+    lab.publish(WORK)
+    lab.follow()
+    lab.publish(WORK | {"config": "on", "draft": "d"})
+    lab.update()
+    lab.publish(WORK)
+    assert lab.follow().edited == ()
+    assert described(lab.copy) == WORK
+
+
+@pytest.mark.parametrize("inside", ["", "tables"])
+def test_an_update_runs_inside_a_copy_but_in_no_other_folder(lab, monkeypatch, inside):
+    monkeypatch.setenv("P2P_HASH_CACHE", str(lab.top / "hashes"))
+    lab.publish(WORK)
+    lab.bob.fetch(NAME, lab.copy)
+    lab.publish(second := WORK | {"report": "two", "tables/a": "3"})
+    monkeypatch.chdir(lab.copy / inside)
+    lab.update()
+    assert (described(lab.copy), Path.cwd()) == (second, lab.copy / inside)
+    with pytest.raises(LocalError, match="working directory"):
+        lab.bob.fetch(NAME, lab.copy.parent, update=True)
+
+
+def test_the_wait_for_a_file_fits_into_the_deadline(lab, monkeypatch):
+    monkeypatch.setattr(live_versions, "WAIT_PART", 0.2 / LIMIT_S)
+    lab.publish(WORK, withheld=["config"])
+    with pytest.raises(NoSource, match="'config'"):
+        lab.bob.fetch(NAME, lab.copy, deadline_s=LIMIT_S, stall_timeout_s=1000 * LIMIT_S)
+
+
+def test_the_error_names_the_version_that_a_follower_still_serves(lab):
+    lab.publish(WORK)
+    with lab.bob.fetch(NAME, lab.top / "kept", seed=True):
+        lab.publish(WORK | {"report": "two"})
+        lab.leave()
+        with pytest.raises(NoSource, match="an earlier version is served: lab@v1"):
+            lab.peer().fetch(NAME, lab.copy, stall_timeout_s=0.1)
 
 
 def test_an_update_makes_the_copy_equal(lab):
