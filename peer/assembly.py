@@ -27,7 +27,7 @@ from peer.progress import Fetched
 from peer.support.collector import close_outside_collector
 from peer.support.counters import FetchCounters
 from peer.tasks import Scope
-from peer.trackers import ForeignClient, Trackers, adapted
+from peer.trackers import Trackers, adapted
 from peer.transfer.announce.service import SharingService
 from peer.transfer.announce.tracker_location import TrackerLocation
 from peer.transfer.announce.trackers import may_read
@@ -76,8 +76,8 @@ class Parts:
         if client is None:
             trackers._selecting = options_for(trackers)
         location = TrackerLocation(trackers.configured, lambda: trackers.endpoints)
-        if client is None and not isinstance(trackers, ForeignClient):
-            trackers._requester.on_moved = location.move_to
+        if client is None:
+            trackers._report_moves(location.move_to)
         try:
             tls = _identity_of(trackers, settings.pieces)
             self.id = _own_id(peer_id, tls)

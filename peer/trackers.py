@@ -111,6 +111,9 @@ class ForeignClient(TrackerClient):
             raise UnknownOperation(f"the client {self.kind} has no {name}(); use a TrackerClient")
         return call(*arguments, **options)
 
+    def _report_moves(self, callback: object) -> None:
+        """Report nothing, because such a client keeps its addresses."""
+
     def files(self, *_: object, **__: object) -> Iterator[FileRecord]:
         """List no files, whatever the arguments. A peer has never required a listing from a
         caller's own client."""

@@ -5,7 +5,6 @@ from contextlib import ExitStack, contextmanager
 
 import pytest
 from edited_trees import published
-from fleet.agent_world import running_agent, socket_directory
 from machine_client import MachineClient
 from peer_world import QUICK, small_pieces
 from store_driver import PIECE
@@ -33,11 +32,6 @@ class Lab:
 
     def peer(self, agent=False):
         return self.ends.enter_context(Peer(client=self.trackers, limits=QUICK, agent=agent))
-
-    def start_agent(self):
-        socket = self.ends.enter_context(socket_directory()) / "s"
-        self.ends.enter_context(running_agent(self.top / "store", self.trackers, socket))
-        self.bob = self.peer(agent=str(socket))
 
     def publish(self, entries, *, withheld=(), is_live=True, piece_bytes=PIECE):
         """Publish a tree as ``edited_trees.published`` describes it. Nobody serves the files

@@ -34,7 +34,7 @@ import json
 import logging
 import os
 import random as random_module
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Protocol, Self, TypeAlias, cast, runtime_checkable
@@ -629,6 +629,10 @@ class TrackerClient(
     def seen(self) -> int:
         """The highest log index in a reply; reads at level ``session`` are at least as new."""
         return self._requester.seen
+
+    def _report_moves(self, callback: Callable[[Sequence[Address]], None]) -> None:
+        """Give ``callback`` the saved addresses whenever this client takes up new ones."""
+        self._requester.on_moved = callback
 
     def close(self) -> None:
         """Close the request session, within 0.5 s, and all connections. Idempotent.

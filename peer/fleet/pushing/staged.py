@@ -12,6 +12,7 @@ from peer.fleet.pushing.request import COPIES, PushRequest
 from tracker_raft.client import TrackerClient
 from tracker_raft.client.features import if_supported
 from tracker_raft.errors import (
+    Conflict,
     NotFound,
     OutcomeUnknown,
     P2PError,
@@ -136,18 +137,11 @@ class Transaction:
         if self._staged is None:  # else only the poll has failed
             self._stage(now_s, anew=self._request.anew)
         if self._staged is not None and self._staged.file.is_live and not terms.existing:
-            self._succeed_live_version(self._staged, now_s)
-
-    def _succeed_live_version(self, staged: Staged, now_s: float) -> None:
-        """The trackers take the newest version for this push's, since it has the same files. But
-        a live share has marked it, so its files would arrive one by one."""
-        self._end_lease(staged)
-        live = staged.file
-        sizes = {key: self._wish[key] for key in ("size", "manifest_bytes", "piece_bytes")}
-        plain = self._client.publish(live.name, content=live.content, replace=True, **sizes).file
-        if (self._expects, self._expected) == (live.name, live.version):
-            self._expected = plain.version
-        self._stage(now_s, anew=True)
+            raise Conflict(  # the trackers take the newest version for this push's
+                f"{self._staged.file.versioned} has these files, and is a version of a live share, "
+                f"whose files arrive one by one; nothing was published. Push them under another "
+                f"name, or with --meta KEY=VALUE, which makes a new version"
+            )
 
     def _check_expected(self, file: NewFile) -> None:
         """Fail before anything is sent, unless this repeats a push that has succeeded."""

@@ -200,8 +200,9 @@ def with_other_mark(
     user = client.identity.principal.name if client.identity else ""
     if not operation.replace and newest.publisher not in ("", user):
         return None
+    meta = meta_text({**given_meta(newest.meta), **meta_of_text(operation.meta)})
     return dataclasses.replace(
-        operation, replace=True, clear_meta=True, expected_newest=newest.version
+        operation, meta=meta, replace=True, clear_meta=True, expected_newest=newest.version
     )
 
 

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 from edited_trees import EDITS, LARGE, OLD, described, edited, inodes
+from fleet.agent_world import running_agent, socket_directory
 from live_folders import NAME, lab_in
 from store_driver import PIECE
 from waiting import LIMIT_S
@@ -25,6 +26,12 @@ WORK = {"report": "one", "config": "ann", "tables/a": "1,2"}
 def lab(tmp_path):
     with lab_in(tmp_path) as made:
         yield made
+
+
+def start_agent(lab):
+    socket = lab.ends.enter_context(socket_directory()) / "s"
+    lab.ends.enter_context(running_agent(lab.top / "store", lab.trackers, socket))
+    lab.bob = lab.peer(agent=str(socket))
 
 
 def directories(top):
@@ -49,7 +56,7 @@ def test_the_directories_of_both_versions_stay(lab, way, edit):
 @pytest.mark.parametrize("way", ["follow", "update"])
 @pytest.mark.parametrize("link", [False, True])
 def test_the_directories_stay_if_an_agent_brings_the_files(lab, way, link):
-    lab.start_agent()
+    start_agent(lab)
     lab.copy.mkdir(parents=True)
     top = directories(lab.copy)
     lab.publish(OLD)
@@ -103,7 +110,7 @@ def test_a_changed_mode_stays_too(lab):
 @pytest.mark.full
 @pytest.mark.parametrize("link", [False, True])
 def test_an_edit_stays_if_an_agent_brings_the_files(lab, link):
-    lab.start_agent()
+    start_agent(lab)
     lab.publish(WORK)
     lab.follow(link=link)
     save_by_rename(lab.copy / "config")
@@ -206,7 +213,7 @@ def test_an_update_makes_the_copy_equal(lab):
 @pytest.mark.parametrize("by_agent", [False, pytest.param(True, marks=pytest.mark.full)])
 def test_a_first_fetch_delivers_the_rest_and_names_the_file_that_nobody_serves(lab, by_agent):
     if by_agent:
-        lab.start_agent()
+        start_agent(lab)
     lab.publish(WORK, withheld=["config"])
     with pytest.raises(NoSource, match=r"no peer has 'config'.*--update") as caught:
         lab.bob.fetch(NAME, lab.copy)

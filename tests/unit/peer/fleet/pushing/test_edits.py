@@ -20,6 +20,11 @@ def test_a_job_removes_what_matches_and_then_adds_all_its_files():
     assert edits.after(files_of(theirs)) == files_of(edits.applied(theirs))
 
 
+def test_a_job_removes_only_the_form_of_an_accent_that_it_spells():
+    twins = tree("e\u0301=1 \u00e9=2")
+    assert Edits(tree(""), ["e\u0301"]).applied(twins) == tree("\u00e9=2")
+
+
 @pytest.mark.parametrize(
     ("theirs", "path"),
     [("a=3 b=1 s=1", "a"), ("b=1 s=1", "a"), ("a=1 b=3 s=1", "b"), ("a=1 b=1", "s"),

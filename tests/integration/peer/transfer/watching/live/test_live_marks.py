@@ -43,6 +43,13 @@ def test_the_same_files_get_and_lose_the_mark_without_replace(ann, docs, other, 
     assert found == [(1, False), (2, True), (2, True), (3, False), (3, False)]
 
 
+def test_a_change_of_the_mark_keeps_the_other_metadata(ann, docs):
+    ann.share(docs, meta={"by": "ann"}).close()
+    with ann.share(docs, live=True) as shared:
+        assert shared.meta == {"by": "ann", LIVE_KEY: "true"}
+    assert ann.share(docs).meta == {"by": "ann"}
+
+
 def test_other_metadata_still_needs_replace_and_none_matches_any(ann, docs):
     ann.share(docs, live=True, meta={"by": "ann"}).close()
     with pytest.raises(Conflict, match="other metadata"):
@@ -69,12 +76,15 @@ def test_copied_metadata_does_not_bring_the_mark(ann, docs):
 
 
 @pytest.mark.tracker_cluster(nodes=1, agents=1)
-def test_a_push_of_the_same_files_makes_a_version_without_the_mark(ann, docs):
+def test_a_push_never_takes_a_live_version_for_its_own(ann, docs):
     with ann.share(docs, live=True, meta={"by": "ann"}) as shared:
         assert ann.push(docs, "copy", meta=shared.meta).meta == {"by": "ann"}
-    pushed = ann.push(docs, "docs", tag="stable")
-    assert pushed.record.version == ann.client.lookup("docs@stable").version == 2
-    assert not pushed.record.is_live and not ann.client.copies("docs@v1").wanted
+    with pytest.raises(Conflict, match=r"live share.*nothing was published"):
+        ann.push(docs, "docs", tag="stable")
+    assert [one.version for one in ann.client.versions("docs")] == [1]
+    assert not ann.client.copies("docs@v1").wanted
+    pushed = ann.push(docs, "docs", tag="stable", meta={"step": 1})
+    assert (pushed.record.version, pushed.record.is_live) == (2, False)
 
 
 def test_the_error_about_too_much_metadata_names_the_mark(ann, docs):
