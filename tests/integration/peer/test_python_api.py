@@ -99,6 +99,7 @@ def test_the_functions_take_every_setting() -> None:
     fields.remove("bind_is_shared")  # follows from where `bind` was given
     fields.remove("offline")  # only for calls that read
     fields.remove("commands_file")  # follows from where commands were given
+    fields.remove("trackers_are_saved")  # follows from where trackers were given
     of_agents = {"on_switch", "switch_timeout_s", "switch"}
     assert of_agents <= set(inspect.signature(HostAgent).parameters)
     fields -= of_agents

@@ -108,6 +108,8 @@ VALUES: dict[str, Any] = {
     "Address": Address("h", 1),
     "Change": tracker_raft.Change(1, 2, "replaced", FILE, 2, 0),
     "ClientConfig": tracker_raft.ClientConfig(deadline_s=2.0),
+    "FoundFile": peer.FoundFile(RECORD, "a/b", 5),
+    "FoundFiles": peer.FoundFiles((peer.FoundFile(RECORD, "a", None),), ((RECORD, "no peer"),)),
     "Fetched": peer.Fetched(Path("x"), ContentId(ID), 5, 0.1, 1, ("p lied",), (("q", 5),)),
     "FileEntry": MANIFEST.files[0],
     "FileRecord": FILE,

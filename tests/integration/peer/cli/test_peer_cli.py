@@ -181,7 +181,7 @@ def test_a_name_that_cannot_be_is_wrong_use(run: Run, tmp_path: Path) -> None:
         (("share", "me@host", "--name", "a@"), "Invalid value for '--name': tag is ''"),
         (("share", "me@host"), "version; give one with --name"),
         (("share", "/"), "name has 0 bytes, expected 1 to 512; give one with --name"),
-        (("get", ""), "Invalid value for 'NAME|ID': name has 0 bytes, expected 1 to 512"),
+        (("get", ""), "Invalid value for 'NAME|ID': it is empty"),
         (("get", "../x"), "'..' segment"),
         (("peers", "a@"), "tag is ''"),
         (("rm", "a@b@v1"), "'@'"),
