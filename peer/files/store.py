@@ -462,8 +462,13 @@ class PieceFiles(Movable):
             raise LocalError(f"{error.message}{self.what_is_kept()}") from error
 
     def can_finish_in_part(self) -> bool:
-        """Return whether this is a live version of which some selected file is complete."""
-        if self._live is None or not (have := self.verified).count:
+        """Return whether this is a live version, and there is something to deliver besides the
+        files that lack pieces: the other changes of an update, or a complete file."""
+        if self._live is None or not self._tree:
+            return False
+        if self._delivery.changes is not None:
+            return True
+        if not (have := self.verified).count:
             return False
         runs = map(self.manifest.pieces.pieces_of, self.selected.files)
         return any(run.count and not have.gaps(run.first, run.end) for run in runs)

@@ -12,7 +12,9 @@ from store_driver import PIECE
 from peer import Peer
 from peer.fetching import live_versions
 from peer.files import live
-from peer.files.scan import scan
+from peer.files.changing_files import ChangingFiles
+from peer.files.exclusions import Exclusions
+from peer.files.scan import SourceFile, scan
 from peer.following import looks, versions
 from peer.transfer.download import downloader
 from peer.transfer.download.request import DownloadOptions, FetchRequest
@@ -21,6 +23,10 @@ from tracker_raft.protocol.commands import Publish
 from tracker_raft.protocol.meta import LIVE_KEY
 
 NAME = "lab"
+
+
+def no_doubt(path, _is_hidden):
+    raise AssertionError(f"{path} has changed at the owner's")
 
 
 class Lab:
@@ -39,12 +45,14 @@ class Lab:
         self.leave()
         self._count += 1
         published(source := self.top / f"v{self._count}", entries)
-        manifest = scan(source, piece_bytes=piece_bytes).manifest
-        for path in withheld:
-            (source / path).write_text("")
-        own = scan(source, piece_bytes=piece_bytes)
+        version, service = scan(source, piece_bytes=piece_bytes), self.ann.fetcher.sources.service
+        manifest = version.manifest
+        content = ChangingFiles(version, service.open_files, Exclusions(str(source), {}), no_doubt)
+        for file in map(manifest.number_of, withheld):
+            content.see(file, SourceFile("", 0, None, b"emptied"))
         self._serving.callback(shutil.rmtree, source)
-        self._serving.enter_context(self.ann.fetcher.sources.service.serving_some(manifest, own))
+        self._serving.callback(service.release, content.id, self)
+        service.serve_content(content, holder=self)
         sizes = manifest.size, len(manifest.encode()), piece_bytes
         mark = {"meta": f"{LIVE_KEY}=true"} if is_live else {"clear_meta": True}
         operation = Publish(NAME, manifest.id, *sizes, replace=True, **mark)

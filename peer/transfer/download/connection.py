@@ -246,7 +246,7 @@ class BorrowedConnection:
             has = Ranges(*some)
         else:
             has = Ranges.from_bitmap(bytes(bitmap), len(bitmap) * 8)
-        return Greeting(has, None, answer.exchanged, answer.selection)
+        return Greeting(has, None, answer.exchanged, answer.selection, answer.bitmap_bytes > 0)
 
     def _take_early_bitmap(self, store: PieceFiles) -> None:
         bitmap, self._early_bitmap = self._early_bitmap, b""

@@ -309,6 +309,7 @@ class DownloadConnections:
                 distance=connection.distance,
                 is_far=self.peers.is_far(entry),
                 has_lost=entry.lacks,
+                has_manifest=greeting.has_manifest,
             )
             entry.lacks = False
             self.peers.order.greeted(entry.peer, greeting.selection)

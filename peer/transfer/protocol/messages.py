@@ -488,6 +488,8 @@ class Greeting(NamedTuple):
     """The other peers that fetch the same content from this peer."""
     selection: str = ""
     """What the peer fetches (:func:`peer.transfer.swarm.zone_order.selection_of`)."""
+    has_manifest: bool = False
+    """Whether the peer has shown that it has the manifest, even if it has no piece."""
 
 
 def manifest_bytes(announced: object, known: int | None) -> int:

@@ -60,6 +60,8 @@ class PeerState:
     connection brings its own."""
     is_fetcher: bool = False
     """Whether the peer lacked pieces when it connected, and so is downloading too."""
+    has_manifest: bool = False
+    """Whether the peer has the manifest even without a piece."""
     is_far: bool = False
     """Whether the download has a zone, and the peer is not in it."""
     sends_first_copies: bool = False

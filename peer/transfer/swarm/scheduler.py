@@ -231,8 +231,8 @@ class Swarm(SwarmState):
     def _next_for_manifest(self, peer: str, now_s: float) -> Decision:
         newest_s = max(self._manifest_asked.values(), default=None)
         waiting = newest_s is not None and now_s - newest_s < self.tuning.manifest_wait_s
-        has = self._peers[peer].has
-        nothing = has is not None and not has  # a peer without a piece has no manifest yet
+        state = self._peers[peer]
+        nothing = state.has is not None and not state.has and not state.has_manifest
         if waiting or nothing or peer in self._manifest_asked:
             return Wait()
         self._manifest_asked[peer] = now_s

@@ -55,11 +55,13 @@ class SwarmState:
         distance: int = 1,
         is_far: bool = False,
         has_lost: bool = False,
+        has_manifest: bool = False,
     ) -> None:
         """Record that ``peer`` is connected and accepts requests. ``has`` is its pieces, or None
         for all. ``is_far`` says that this peer has a zone, and that ``peer`` is not in it.
 
         A second connection only adds to its pieces, unless the peer ``has_lost`` some since.
+        ``has_manifest`` matters for a peer without a piece, such as a sharer who has edited all.
         """
         state, self._in_zone = self._peers.get(peer), None
         if state is None:
@@ -76,6 +78,7 @@ class SwarmState:
             self._count_out(before)
             state.has = None if now is None else self._clipped(before.plus(now))
             self._count_in(state.has)
+        state.has_manifest |= has_manifest
 
     def announced(self, peer: str, first: int, count: int) -> None:
         """Record that ``peer`` has gained these pieces. Raises :class:`BadRequest` if they do not
@@ -298,7 +301,7 @@ class SwarmState:
             if far in (None, state.is_far)
             if state.has is None
             or state.outstanding
-            or (state.has if missing is None else state.has.overlap(missing))
+            or (state.has or state.has_manifest if missing is None else state.has.overlap(missing))
         ]
         return are_busy.count(False), are_busy.count(True)
 

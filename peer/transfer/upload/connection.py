@@ -447,7 +447,7 @@ class UploadConnection:
             self._reply(number, result)
             return
         bitmap = b""
-        if here:
+        if here or announcements.is_shared(content):  # even zeros say that it has the manifest
             pieces = announcements.find(content).manifest.pieces.count
             if have.runs and (runs := messages.encode_has(here, pieces)):
                 result["has"] = runs

@@ -241,6 +241,14 @@ def test_an_update_leaves_the_old_state_of_a_file_that_nobody_serves(lab):
     assert described(lab.copy) == {"report": "two", "config": "ann"}
 
 
+def test_a_deletion_arrives_although_the_owner_serves_no_piece(lab):
+    lab.publish(WORK)
+    lab.follow()
+    lab.publish({"config": "new"}, withheld=["config"])
+    assert lab.follow().missing == ("config",)
+    assert described(lab.copy) == {"config": "ann"}
+
+
 @pytest.mark.parametrize("by_id", [False, True])
 def test_any_other_version_arrives_whole_or_not_at_all(lab, by_id):
     record = lab.publish(WORK, withheld=["config"], is_live=by_id)
