@@ -5,6 +5,8 @@ Rules
 * A piece is read into memory before it is sent, because ``sendfile`` would pass on a later write.
 * Its bytes count if the file still has the stamps of its hashing after the read. Otherwise they
   must have the piece's hash. So the unchanged pieces of a changed file stay available.
+* A write through a memory mapping may leave the stamps alone. Without ``trusts_stamps``, each piece
+  must have its hash.
 * A request checks its own files and the ignore files above them, so nothing here depends on how
   soon the owner learns of a change. The owner's calls only keep the announced pieces up to date.
 * A request for a lost piece gets :class:`Unavailable`. Peers of every release then connect again
@@ -48,10 +50,17 @@ class ChangingFiles(LosingFiles):
     it."""
 
     def __init__(
-        self, scanned: Scanned, open_files: OpenFiles, exclusions: Exclusions, on_doubt: OnDoubt
+        self,
+        scanned: Scanned,
+        open_files: OpenFiles,
+        exclusions: Exclusions,
+        on_doubt: OnDoubt,
+        *,
+        trusts_stamps: bool = True,
     ) -> None:
         super().__init__(scanned, open_files)
         self._exclusions, self._on_doubt = exclusions, on_doubt
+        self._trusts_stamps = trusts_stamps
         self._lock = threading.Lock()
         self._lost = Ranges()
         self._gone: set[int] = set()
@@ -104,8 +113,13 @@ class ChangingFiles(LosingFiles):
         :class:`Unavailable`."""
         if span.file in self._gone:
             raise self._lacks(span)
-        if span.file in self._doubted or not self._read_unchanged(span, view):
-            (whole,) = self.manifest.pieces.spans(span.piece, 1)
+        is_trusted = self._trusts_stamps and span.file not in self._doubted
+        if is_trusted and self._read_unchanged(span, view):
+            return
+        (whole,) = self.manifest.pieces.spans(span.piece, 1)
+        if span.length == whole.length == len(view):
+            self._verified(whole, view)
+        else:
             start = span.offset - whole.offset
             view[:] = self._verified(whole)[start : start + span.length]
 
@@ -127,9 +141,9 @@ class ChangingFiles(LosingFiles):
         except (Damaged, LocalError, OSError):
             return False
 
-    def _verified(self, span: Span) -> memoryview:
+    def _verified(self, span: Span, into: memoryview | None = None) -> memoryview:
         """Return the bytes of a whole piece, or lose it and raise :class:`Unavailable`."""
-        source, piece = self._sources[span.file], memoryview(bytearray(span.length))
+        source, piece = self._sources[span.file], into or memoryview(bytearray(span.length))
         is_hidden = False
         try:
             stamps = _read_at(source, span, piece)

@@ -42,10 +42,12 @@ Hash = Callable[[str, SourceFile, Callable[[], bool]], Hashed | None]
 
 class Versions:
     """The served versions of one share. One thread uses it. Requests call ``wake`` when they have
-    left something for :meth:`take_doubts`."""
+    left something for :meth:`take_doubts`. ``trusts_stamps`` is as for :class:`ChangingFiles`."""
 
-    def __init__(self, service: SharingService, wake: Callable[[], object]) -> None:
-        self._service, self._wake = service, wake
+    def __init__(
+        self, service: SharingService, wake: Callable[[], object], *, trusts_stamps: bool = True
+    ) -> None:
+        self._service, self._wake, self._trusts_stamps = service, wake, trusts_stamps
         self._served: dict[bytes, ChangingFiles] = {}
         self._newest_s: dict[bytes, float] = {}
         """The last time at which each version was the newest."""
@@ -68,8 +70,10 @@ class Versions:
         """Serve the present files as the successor of the version ``after``. ``rules`` are the
         stamps of their ignore files. ``differing`` has the present state of the files that may not
         be as in ``scanned``. Raises what :meth:`SharingService.serve` raises."""
-        exclusions = Exclusions(top, {**rules})
-        content = ChangingFiles(scanned, self._service.open_files, exclusions, self._doubt)
+        exclusions, open_files = Exclusions(top, {**rules}), self._service.open_files
+        content = ChangingFiles(
+            scanned, open_files, exclusions, self._doubt, trusts_stamps=self._trusts_stamps
+        )
         before = self._served.get(after or b"")
         for path, now in (differing or {}).items():
             if (file := scanned.manifest.number_of(path)) is not None:

@@ -118,7 +118,7 @@ class Watcher:
         self._warning = ""
         self._has_begun = self._has_told_of_watches = False
         self._woken = threading.Event()
-        self._versions = Versions(service, self._woken.set)
+        self._versions = Versions(service, self._woken.set, trusts_stamps=not self.is_live)
         self._sampled: list[str] = []
         """The changed files that the checks in turn have found."""
 

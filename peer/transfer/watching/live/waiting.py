@@ -7,6 +7,7 @@ Rules
 * A file that never rests is published only if it has grown, and still begins with the bytes of an
   earlier reading. All such files share one version in :data:`GROWING_S`. So do those that rest
   between their lines, from their second growth on.
+* Once the bytes of a file have changed under equal stamps, it rests only if two readings agree.
 * A new entry waits for the ignore files above it, and the old name of a file for the new one.
 """
 
@@ -40,6 +41,8 @@ OVERWRITTEN_S: Final = 120.0
 a slow save, whose beginning must not replace the whole last one."""
 RENAMED_S: Final = 60.0
 """The longest time for which an old name waits for a new one that does not rest."""
+AGREE_S: Final = 5.0
+"""The least time between two readings that prove that a file rests, if its stamps do not."""
 RETRY_S: Final = 10.0
 """The pause after a file could not be read."""
 CHEAP_BYTES: Final = MIB
@@ -114,6 +117,8 @@ class _Change:
     was_interrupted: bool = False
     was_young: bool = False
     is_doubted: bool = False
+    unconfirmed: Hashed | None = None
+    """The last reading of a file whose bytes have changed under equal stamps."""
     error: str = ""
 
 
@@ -173,7 +178,9 @@ class Waiting:
     def doubt(self, path: str, now_s: float) -> None:
         """Record that the bytes of a file may have changed, although its stamps have not."""
         if isinstance(self._present.entries.get(path), ListedFile):
-            self._changes[path] = _Change(now_s, now_s, now_s + TRIAL_S, is_doubted=True)
+            change = self._changes.setdefault(path, _Change(now_s, now_s, now_s + TRIAL_S))
+            change.changed_s, change.is_doubted = now_s, True
+            change.reference = change.order = change.put = None
 
     def review(self, now_s: float) -> None:
         """Record that the errors or the ignore files have changed."""
@@ -209,6 +216,7 @@ class Waiting:
         path, file, hashed = order.path, order.file, reading.hashed
         change, old = self._changes[path], self._published.entries.get(path)
         change.order, change.error = None, reading.error
+        earlier = change.unconfirmed or (self._published.hashed(path) if old == file else None)
         if reading.error:
             change.retry_s = now_s + RETRY_S + 10 * reading.spent_s
         elif order.is_growing:
@@ -224,6 +232,9 @@ class Waiting:
             change.changed_s = now_s
         elif reading.is_young and not change.was_young:
             change.changed_s, change.was_young = now_s, True
+        elif earlier is not None and hashed != earlier:
+            change.changed_s, change.unconfirmed = now_s, hashed
+            change.retry_s = now_s + max(AGREE_S, 10 * reading.spent_s)
         else:
             is_longer = reading.has_grown or _size(old) == 0 < hashed.size
             is_growth = is_longer and isinstance(old, ListedFile) and old.inode == file.inode

@@ -293,10 +293,23 @@ def test_it_works_without_notifications(live, docs, monkeypatch):
 def test_bytes_that_change_under_their_stamps_are_published(live, docs):
     with (docs / "note").open("r+b") as file, mmap.mmap(file.fileno(), 0) as mapped:
         mapped[:] = b"one"  # only the first write to a page changes the stamps
-        content = live.start().run(1).served
+        live.start().run(1)
         mapped[:] = b"two"
-        content.verify([*content.manifest.pieces.spans(0, 1)])
-        assert live.run(3).has("note", b"two") and live.served.complete
+        assert live.sent("note") is None
+        assert live.run(8).has("note", b"two") and live.served.complete
+
+
+def test_a_file_that_keeps_changing_under_its_stamps_waits_until_it_rests(live, docs, caplog):
+    def write_and_ask():
+        mapped[:] = b"%03d" % next(numbers)
+        assert live.sent("note") is None and live.sent("sub/report") == b"report"
+
+    with (docs / "note").open("r+b") as file, mmap.mmap(file.fileno(), 0) as mapped:
+        mapped[:], numbers = b"one", count()
+        end = live.start().run(1).every(1, write_and_ask)
+        assert len(live.run(90).versions) == 1 and caplog.text.count("note keeps changing") == 1
+        end()
+        assert equals_folder(live.run(11)) and len(live.versions) == 2
 
 
 def test_an_idle_share_reads_nothing(live, docs):
