@@ -45,6 +45,9 @@ class DirectoryWatch:
         """The time of the last report."""
         self._lock = threading.Lock()
         self._changed: dict[str, bool] | None = {}
+        self._closed: set[str] = set()
+        self.closed: set[str] = set()
+        """The entries of the last :meth:`take` that a writer has closed, removed or replaced."""
         self._new_writes: set[str] = set()
         self._told_writes: set[str] = set()
         """The open files that :meth:`being_written` has returned already."""
@@ -97,6 +100,7 @@ class DirectoryWatch:
         attributes have changed. None means that anything may have changed."""
         with self._lock:
             changed, self._changed = self._changed, {}
+            self.closed, self._closed = self._closed, set()
         return changed
 
     @property
@@ -148,6 +152,8 @@ class DirectoryWatch:
         path = f"{key.rstrip('/')}/{name}" if key and name else key or name
         if self._changed is not None:
             self._changed[path] = news.only_attributes and self._changed.get(path, True)
+            if news.is_open is False:
+                self._closed.add(path)
         if news.is_open:
             self._new_writes.add(path)
         elif news.is_open is not None:

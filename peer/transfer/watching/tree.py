@@ -77,6 +77,7 @@ class Tree:
         file. Whether patterns leave a symlink out depends on its target."""
         self._unsure: set[str] = set()
         """The files that may change without a report, through another name or a symlink."""
+        self._closed: set[str] = set()
         self._is_known = False
         self._before: dict[str, Entry | None] = {}
         self._unwatched: set[str] = set()
@@ -134,10 +135,17 @@ class Tree:
 
     def being_written(self) -> set[str]:
         """Return the files that were written to, and not closed since."""
-        written = self._watch.being_written()
+        return self._paths_of(self._watch.being_written())
+
+    def take_closed(self) -> set[str]:
+        """Return the files of a live share that writers have closed since the last call."""
+        closed, self._closed = self._closed, set()
+        return self._paths_of(closed)
+
+    def _paths_of(self, reported: set[str]) -> set[str]:
         if self.kind is Kind.FILE:
-            return {""} if os.path.realpath(self.top) in written else set()
-        return written
+            return {""} if os.path.realpath(self.top) in reported else set()
+        return reported
 
     # -- finding what is not reported -------------------------------------------------------------
 
@@ -182,6 +190,8 @@ class Tree:
         at_all |= self.must_list_all
         reported, also = self._watch.take(), [*also, *(() if self._is_live else self._errors)]
         self._is_known, self.was_all_reported = False, not also
+        if self._is_live:
+            self._closed |= self._watch.closed
         if at_all or reported is None or "" not in self._folders or self._leads_elsewhere(""):
             also = [""]
         paths = [

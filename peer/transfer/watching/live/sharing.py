@@ -164,6 +164,8 @@ class LiveWatcher(Watcher):
         self._waiting.changed(changes, at_s)
         for path in hidden:
             self._waiting.doubt(path, now_s)
+        for path in tree.take_closed().difference(changes):
+            self._waiting.closed(path, now_s)
         if (obstacles := ({*tree.errors}, {**tree.found.rules})) != self._obstacles:
             self._obstacles = obstacles
             self._waiting.review(now_s)

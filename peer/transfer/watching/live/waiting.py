@@ -116,6 +116,8 @@ class _Change:
     retry_s: float = -math.inf
     was_interrupted: bool = False
     was_young: bool = False
+    was_closed: bool = False
+    """Whether a writer has closed the file since its reading began."""
     is_doubted: bool = False
     unconfirmed: Hashed | None = None
     """The last reading of a file whose bytes have changed under equal stamps."""
@@ -161,7 +163,7 @@ class Waiting:
             if (change := self._change_of(path, at_s)) is None:
                 continue
             change.changed_s, change.was_young = max(change.changed_s, at_s), False
-            if change.error:
+            if change.error or (change.is_doubted and change.unconfirmed is None):
                 change.error, change.retry_s = "", -math.inf
             if change.order is not None and not change.order.is_growing:
                 if change.was_interrupted:  # it would be read all the time, and never to its end
@@ -178,9 +180,18 @@ class Waiting:
     def doubt(self, path: str, now_s: float) -> None:
         """Record that the bytes of a file may have changed, although its stamps have not."""
         if isinstance(self._present.entries.get(path), ListedFile):
-            change = self._changes.setdefault(path, _Change(now_s, now_s, now_s + TRIAL_S))
+            change = self._changes.get(path) or self._new_change(path, now_s)
             change.changed_s, change.is_doubted = now_s, True
-            change.reference = change.order = change.put = None
+            change.order = change.put = None
+
+    def closed(self, path: str, now_s: float) -> None:
+        """Record that a writer has closed a file. It may have written through a memory mapping.
+        Some programs open a large file for writing all the time, so the reading has a bound."""
+        if (change := self._changes.get(path)) is not None:
+            change.was_closed = change.order is not None or change.put is not None
+        elif (size := _size(self._present.entries.get(path))) > 0:
+            self.doubt(path, now_s)
+            self._changes[path].retry_s = now_s + size / GROWING_BYTES_S
 
     def review(self, now_s: float) -> None:
         """Record that the errors or the ignore files have changed."""
@@ -200,14 +211,16 @@ class Waiting:
         if now is None and old is not None and self._present.hides(path):
             self._hidden.add(path)
         elif now != old or (change is not None and change.is_doubted):
-            if change is None:
-                check_s = max(now_s + TRIAL_S, self._growing.get(path, now_s))
-                change = self._changes[path] = _Change(now_s, now_s, check_s)
-                if _size(now) >= _size(old) > 0:
-                    change.reference = self._published.hashed(path)
-            return change
+            return change or self._new_change(path, now_s)
         self._changes.pop(path, None)
         return None
+
+    def _new_change(self, path: str, now_s: float) -> _Change:
+        check_s = max(now_s + TRIAL_S, self._growing.get(path, now_s))
+        change = self._changes[path] = _Change(now_s, now_s, check_s)
+        if _size(self._present.entries.get(path)) >= _size(self._published.entries.get(path)) > 0:
+            change.reference = self._published.hashed(path)
+        return change
 
     def read(self, order: Order, reading: Reading, now_s: float) -> None:
         """Record the result of an order."""
@@ -274,6 +287,8 @@ class Waiting:
                 self.doubt(path, now_s)
             elif (change := self._change_of(path, now_s)) is not None and before is not None:
                 change.changed_s = before.changed_s
+            elif before is not None and before.was_closed:
+                self.closed(path, now_s)
 
     # -- what to do -------------------------------------------------------------------------------
 
@@ -346,6 +361,7 @@ class Waiting:
         is_growing = settled_s > now_s
         reference = change.reference if is_growing else self._published.hashed(path)
         change.order, change.ordered_s = Order(path, now, reference, is_growing), now_s
+        change.was_closed = False
         return math.inf
 
     def _is_appended(self, path: str, change: _Change) -> bool:

@@ -312,6 +312,36 @@ def test_a_file_that_keeps_changing_under_its_stamps_waits_until_it_rests(live, 
         assert equals_folder(live.run(11)) and len(live.versions) == 2
 
 
+@pytest.mark.parametrize("top", ["", "note"])
+def test_the_last_write_through_a_mapping_is_published_after_the_close(live, docs, top):
+    with (docs / "note").open("r+b") as file, mmap.mmap(file.fileno(), 0) as mapped:
+        mapped[:] = b"one"
+        live.start(docs / top).run(30)
+        mapped[:] = b"two"
+    assert live.run(8).has("" if top else "note", b"two") and len(live.versions) == 2
+
+
+def test_a_close_costs_a_save_no_second_reading_and_makes_no_version(live, docs):
+    live.start()
+    with (docs / "note").open("wb", buffering=0) as file:
+        file.write(b"two")
+        live.run(1).read_bytes = 0
+    assert len(live.run(30).versions) == 2 and live.read_bytes == 3
+    (docs / "note").open("r+b").close()
+    assert len(live.run(30).versions) == 2 and live.served.complete
+
+
+def test_a_close_during_the_reading_does_not_hold_a_file_up(live, docs):
+    def reopen(_):
+        live.now_s += 1
+        (docs / "large").open("r+b").close()
+        live._sleep(0)
+
+    live.start().on_read = reopen
+    (docs / "large").write_bytes(b"x" * 3 * PIECE)
+    assert "large" in live.run(10).sizes
+
+
 def test_an_idle_share_reads_nothing(live, docs):
     (docs / "python").symlink_to("/usr")
     assert len(live.start().run(600).versions) == 1 and live.read_bytes == 0
