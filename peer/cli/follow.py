@@ -11,6 +11,7 @@ import click
 from peer import following
 from peer.cli.checks import checked
 from peer.cli.display import ProgressDisplay, print_fetched
+from peer.cli.live_changes import LiveChanges
 from peer.cli.options import (
     agent_option,
     freshness_options,
@@ -110,7 +111,7 @@ def follow(
         bar = ExitStack()  # the bar and the row in `downloads`, only while a version arrives
         displays: list[Callable[[Progress], None]] = []
 
-        failed: list[str] = []
+        failed, changes = list[str](), LiveChanges()
 
         def show(moment: Progress) -> None:
             if not displays:
@@ -172,7 +173,11 @@ def follow(
                     stall_timeout_s=timeout_s,
                     deadline_s=deadline_s,
                 ):
-                    print_fetched(fetched, peer.id, as_json)
+                    manifest = peer.fetcher.destinations.delivered(fetched.path, fetched.content)
+                    if not as_json and (line := changes.line(fetched, manifest)):
+                        echo(line)
+                    else:
+                        print_fetched(fetched, peer.id, as_json)
         except KeyboardInterrupt:
             if not as_json:
                 echo("stopping", err=True)

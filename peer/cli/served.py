@@ -58,7 +58,7 @@ class ServedContents:
         raise LocalError(f"the files are no longer served: {self._reasons[-1]}. {self._cure}")
 
 
-def warn_of_only_copies(peer: Peer, records: list[FileRecord]) -> None:
+def warn_of_only_copies(peer: Peer, records: list[FileRecord], *, is_watched: bool = False) -> None:
     contents = (one.content for one in records)
     try:
         alone = unserved(peer.trackers, contents, besides=peer.id, deadline_s=LEAVING_S)
@@ -66,8 +66,11 @@ def warn_of_only_copies(peer: Peer, records: list[FileRecord]) -> None:
         return  # trackers that do not answer must not delay the end
     if names := [one.versioned for one in records if one.content in alone]:
         more = f" and {len(names) - 1} more" if len(names) > 1 else ""
+        cure = "Use 'p2p-cluster push' to leave copies with agents"
+        if is_watched:  # it would refuse a name that was pushed
+            cure = "The same command serves it again"
         echo(
-            f"warning: this was the only copy of {names[0]}{more}, which nobody can fetch now. "
-            f"Use 'p2p-cluster push' to leave copies with agents",
+            f"warning: this was the only copy of {names[0]}{more}, which nobody can fetch "
+            f"{'in full ' if records[0].is_live else ''}now. {cure}",
             err=True,
         )

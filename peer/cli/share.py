@@ -223,7 +223,7 @@ def share(
         except KeyboardInterrupt:
             if not as_json:
                 echo("stopping")
-            warn_of_only_copies(peer, [one.record for one in shared])
+            warn_of_only_copies(peer, [one.record for one in shared], is_watched=watch)
 
 
 def _if_anothers(peer: Peer, name: str) -> str:

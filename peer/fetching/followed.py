@@ -9,7 +9,7 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
-from peer.content.manifest import Kind, Manifest
+from peer.content.manifest import Manifest
 from peer.fetching.sources import Sources
 from peer.files.destination import exists, explained, is_vacant
 from peer.files.inventory import Inventory
@@ -156,11 +156,11 @@ def with_edits(
 
 def lacks_entries(manifest: Manifest, top: Path) -> bool:
     """Return whether a file, a symlink or an empty directory of ``manifest`` is gone from ``top``.
-    It is not if the directory that held them has gone, as it does with its disk."""
-    if manifest.kind is Kind.FILE:
-        return top.parent.is_dir() and not os.path.lexists(top)
-    places = (f"{top}/{one.path}" for one in manifest.files)
-    return top.is_dir() and (_lacks_rest(manifest, top) or not all(map(os.path.lexists, places)))
+    It is not if the directory above ``top`` has gone, as it does with its disk."""
+    if not os.path.lexists(top):
+        return top.parent.is_dir()
+    places = (f"{top}/{one.path}" for one in manifest.files if one.path)
+    return _lacks_rest(manifest, top) or not all(map(os.path.lexists, places))
 
 
 def _lacks_rest(manifest: Manifest, top: Path) -> bool:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from typing import Final
 
 from peer.files.live import Live
@@ -62,11 +63,12 @@ def name_earlier_version(error: NoSource, trackers: Trackers, record: FileRecord
     with suppress(P2PError):
         kept = trackers.versions(record.name, deadline_s=ASK_S)
         earlier = [one for one in reversed(kept) if one.version < record.version][:EARLIER_MAX]
-        for one in (record, *earlier):
-            if trackers.peers(one.content, deadline_s=ASK_S).peers:
-                if one is not record:
-                    error.message += (
-                        f". Its owner may have left; an earlier version is served: {one.versioned}"
-                    )
-                    error.args = (error.message,)
-                return
+        ask = partial(trackers.peers, deadline_s=ASK_S)
+        served = (one for one in (record, *earlier) if ask(one.content).peers)
+        if (newest := next(served, None)) is record:
+            return
+        if newest is None:
+            error.message += ". A colleague who has a copy serves it by running 'follow' again"
+        else:
+            error.message += f". An earlier version is served: {newest.versioned}"
+        error.args = (error.message,)

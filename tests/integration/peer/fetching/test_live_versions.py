@@ -196,7 +196,7 @@ def test_the_error_names_the_version_that_a_follower_still_serves(lab):
     with lab.bob.fetch(NAME, lab.top / "kept", seed=True):
         lab.publish(WORK | {"report": "two"})
         lab.leave()
-        with pytest.raises(NoSource, match="an earlier version is served: lab@v1"):
+        with pytest.raises(NoSource, match="An earlier version is served: lab@v1"):
             lab.peer().fetch(NAME, lab.copy, stall_timeout_s=0.1)
 
 

@@ -1,5 +1,6 @@
 """If a test here fails, a subscriber of a live folder misses files, or loads half a version."""
 
+import shutil
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -29,13 +30,14 @@ def test_a_start_without_trackers_takes_the_folder_as_it_is(lab):
     assert (fetched.edited, fetched.missing) == (("config",), ("report",))
 
 
-def test_a_subscriber_gets_a_late_file_and_one_that_was_deleted(lab):
+@pytest.mark.parametrize("deleted", ["tables", ""])
+def test_a_subscriber_gets_a_late_file_and_those_that_were_deleted(lab, deleted):
     lab.publish(WORK, withheld=["config"])
     with ThreadPoolExecutor() as pool, lab.bob.follow(NAME, lab.copy) as following:
         assert next(following).missing == ("config",)
         lab.publish(WORK)
         assert next(following).missing == ()
-        (lab.copy / "tables/a").unlink()
+        shutil.rmtree(lab.copy / deleted)
         step = pool.submit(next, following)
         wait_until((lab.copy / "tables/a").exists, "the deleted file is back")
         last = lab.publish(WORK | {"report": "two"})

@@ -1,0 +1,48 @@
+"""Words what each version of a live share changes, for the output of ``follow``. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from peer.content.manifest import Manifest
+from peer.progress import Fetched
+from tracker_raft.support.output.units import first_few
+
+NAMED_MAX = 3
+
+
+class LiveChanges:
+    """Compares each delivered version with the one before."""
+
+    def __init__(self) -> None:
+        self._last: tuple[Fetched, Manifest] | None = None
+
+    def line(self, fetched: Fetched, manifest: Manifest | None) -> str:
+        """Return the line for ``fetched``, or empty text unless a live version follows another. A
+        new edit of the user's is named once."""
+        record, last = fetched.record, self._last
+        if record is None or manifest is None or not record.is_live:
+            self._last = None
+            return ""
+        self._last = fetched, manifest
+        if last is None:
+            return ""
+        before, old, new = last[0], _entries(last[1]), _entries(manifest)
+        changed = {path for path, _ in new.items() - old.items()}.union(before.missing)
+        parts = (
+            ("changed", changed.intersection(new).difference(fetched.missing)),
+            ("deleted", old.keys() - new.keys()),
+            ("waiting for", fetched.missing),
+            ("keeping your edit of", {*fetched.edited} - {*before.edited}),
+        )
+        said = "; ".join(f"{what} {_named(paths, fetched)}" for what, paths in parts if paths)
+        return f"{fetched.path}: {said or 'no file has changed'} ({record.versioned})"
+
+
+def _entries(manifest: Manifest) -> dict[str, object]:
+    files = {one.path: (one.hashes, one.executable) for one in manifest.files}
+    return {**files, **{one.path: one.target for one in manifest.links}}
+
+
+def _named(paths: Iterable[str], fetched: Fetched) -> str:
+    return first_few([repr(path or fetched.path.name) for path in sorted(paths)], NAMED_MAX)
