@@ -3,6 +3,7 @@
 Rules
 -----
 * Each entry has the waits of :mod:`..settling` for itself. Until then it keeps its last entry.
+* Deletions share one wait, so that a slow removal of everything is seen as that.
 * What cannot be listed or read has not gone, so it keeps its entry for as long as that lasts.
 * A file that never rests is published only if it has grown, and still begins with the bytes of an
   earlier reading. All such files share one version in :data:`GROWING_S`. So do those that rest
@@ -39,6 +40,8 @@ published bytes, it must then go on growing for as long again."""
 OVERWRITTEN_S: Final = 120.0
 """That second time for a file that is written anew in place, and was not known to grow. It may be
 a slow save, whose beginning must not replace the whole last one."""
+DELETIONS_S: Final = 300.0
+"""The longest time for which a deletion waits for later ones."""
 RENAMED_S: Final = 60.0
 """The longest time for which an old name waits for a new one that does not rest."""
 AGREE_S: Final = 5.0
@@ -137,6 +140,8 @@ class Waiting:
         """The files whose last published change was growth, and when the next one may follow."""
         self._round_s = self._version_s = -math.inf
         """The earliest times of the next version with growing files, and of any next one."""
+        self._deleted_s = -math.inf
+        """The time at which a published entry has last gone."""
 
     def paths(self) -> set[str]:
         """Return the paths whose published entry is not the present one."""
@@ -162,6 +167,8 @@ class Waiting:
         for path, (before, now) in changes.items():
             if (change := self._change_of(path, at_s)) is None:
                 continue
+            if now is None and path in self._published.entries:
+                self._deleted_s = max(self._deleted_s, at_s)
             change.changed_s, change.was_young = max(change.changed_s, at_s), False
             if change.error or (change.is_doubted and change.unconfirmed is None):
                 change.error, change.retry_s = "", -math.inf
@@ -296,7 +303,7 @@ class Waiting:
         """Decide after a look at a path that has files."""
         present, published = self._present.entries, self._published.entries
         due = {
-            path: max(one.changed_s + self._quiet_s(path, being_written), one.retry_s)
+            path: max(self._settled_s(path, one.changed_s, being_written), one.retry_s)
             for path, one in self._changes.items()
         }
         unsettled_rules = {
@@ -332,14 +339,15 @@ class Waiting:
             batch, times = {}, [*times, at_s]
         return Plan(orders, batch, min(times, default=math.inf))
 
-    def _quiet_s(self, path: str, being_written: Collection[str]) -> float:
+    def _settled_s(self, path: str, changed_s: float, being_written: Collection[str]) -> float:
         old, now = self._published.entries.get(path), self._present.entries.get(path)
         if now is not None and path in being_written:
-            return settling.WHILE_OPEN_S
-        has_gone = old is not None and now is None
-        return (
-            settling.AFTER_DELETION_S if has_gone or is_lost(path, old, now) else settling.QUIET_S
-        )
+            return changed_s + settling.WHILE_OPEN_S
+        if old is not None and now is None:
+            shared_s = max(changed_s, self._deleted_s) + settling.AFTER_DELETION_S
+            return min(shared_s, changed_s + DELETIONS_S)
+        is_emptied = is_lost(path, old, now)
+        return changed_s + (settling.AFTER_DELETION_S if is_emptied else settling.QUIET_S)
 
     def _order(
         self, path: str, change: _Change, now: ListedFile, settled_s: float, now_s: float

@@ -159,6 +159,33 @@ def test_a_folder_does_not_vanish_one_file_at_a_time(live, docs, left):
     assert "back" in live.run(11).sizes and "sub/report" not in live.sizes
 
 
+def test_a_slow_removal_of_everything_deletes_nothing(live, docs, caplog):
+    for number in range(30):
+        (docs / str(number)).write_text("x")
+    live.start()
+    for path in sorted(docs.rglob("*"), reverse=True):
+        path.rmdir() if path.is_dir() else path.unlink()
+        live.run(3)
+    assert len(live.run(400).versions) == 1 and "has lost all its files" in caplog.text
+
+
+def test_other_deletions_delay_a_deletion_for_a_limited_time_and_no_save(live, docs):
+    lock = docs / "lock"
+    lock.touch()
+    live.start().every(3, lambda: lock.unlink() if lock.exists() else lock.touch())
+    (docs / "note").unlink()
+    (docs / "sub/report").write_text("second")
+    assert live.run(4).has("sub/report", b"second") and "note" in live.run(280).sizes
+    assert "note" not in live.run(30).sizes
+
+
+def test_files_that_were_never_published_delay_no_deletion(live, docs):
+    lock = docs / "lock"
+    live.start().every(1, lambda: lock.unlink() if lock.exists() else lock.touch())
+    (docs / "note").unlink()
+    assert "note" not in live.run(12).sizes
+
+
 @pytest.mark.parametrize("how", ["moved", "emptied", "a file"])
 def test_the_waits_begin_again_when_a_vanished_folder_returns(live, docs, caplog, how):
     live.start()
