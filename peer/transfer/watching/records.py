@@ -14,7 +14,7 @@ import os
 import shutil
 import threading
 import time
-from collections.abc import Container, Iterable
+from collections.abc import Collection, Container, Iterable
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -92,9 +92,15 @@ class Recorder:
             _log.info("cannot record the share of %s: %s", self._top, error)
         return is_taken_over
 
-    def locate(self, directories: Iterable[str]) -> None:
-        """Record where the path and its listed ``directories`` lie now."""
-        if (record := self._located(self._record, directories)) != self._record:
+    @property
+    def mounts(self) -> tuple[str, ...]:
+        return self._record.mounts
+
+    def locate(self, directories: Iterable[str], *, awaits_disks: bool = False) -> None:
+        """Record where the path and its listed ``directories`` lie now. With ``awaits_disks``, a
+        recorded mount point among them stays while it is empty, and so do those below it."""
+        earlier = self.mounts if awaits_disks else ()
+        if (record := self._located(self._record, directories, earlier)) != self._record:
             self._write(record)
 
     def manifest(self, content: bytes) -> Manifest | None:
@@ -186,10 +192,12 @@ class Recorder:
                 except (OSError, LocalError) as error:
                     _log.info("cannot record the share of %s: %s", self._top, error)
 
-    def _located(self, record: ShareRecord, directories: Iterable[str]) -> ShareRecord:
+    def _located(
+        self, record: ShareRecord, directories: Iterable[str], earlier: Collection[str] = ()
+    ) -> ShareRecord:
         """Return ``record`` with what the path leads to now. A symlink may have changed."""
         terms = record.terms._replace(path=os.path.realpath(self._top))
-        return record._replace(terms=terms, mounts=_mounts(self._top, directories, terms))
+        return record._replace(terms=terms, mounts=_mounts(self._top, directories, terms, earlier))
 
     def _of_the_name(self) -> list[Path]:
         """The directories of the name's records, the oldest first."""
@@ -205,8 +213,11 @@ class Recorder:
                     forks.close(handle)
 
 
-def _mounts(top: str, directories: Iterable[str], terms: Terms) -> tuple[str, ...]:
-    """Return the mount points of the disks that hold ``top`` and its ``directories``."""
+def _mounts(
+    top: str, directories: Iterable[str], terms: Terms, earlier: Collection[str]
+) -> tuple[str, ...]:
+    """Return the mount points of the disks that hold ``top`` and its ``directories``, and those of
+    the ``earlier`` ones whose disks are away."""
     points = {os.fsdecode(one) for one in mount_points()}
     real, found = {top: terms.path}, {_mount_of(terms.path)}
     for place in sorted({*directories} - {top}):  # a directory comes before its entries
@@ -217,7 +228,15 @@ def _mounts(top: str, directories: Iterable[str], terms: Terms) -> tuple[str, ..
             real[place] = os.path.realpath(place)
             found.add(_mount_of(real[place]))
     found.update(filter(points.__contains__ if points else os.path.ismount, real.values()))
+    for point in filter(_is_empty, {*earlier}.intersection(real.values()) - found):
+        found.update(one for one in earlier if Path(one).is_relative_to(point))
     return tuple(sorted(found - {"/"}))
+
+
+def _is_empty(directory: str) -> bool:
+    with suppress(OSError), os.scandir(directory) as entries:
+        return next(entries, None) is None
+    return True
 
 
 def _mount_of(real: str) -> str:

@@ -8,6 +8,7 @@ Rules
 * A file has one report for all its hard links, so the others are looked up by its inode.
 * Where the system may miss a change, each look reads everything.
 * An entry that cannot be shared is an error, and hides only itself. Each look tries it again.
+* The empty mount point of a disk that the caller has named is an error too.
 * For a live share, each directory is an entry, and the caller says when an error is tried again.
 """
 
@@ -18,7 +19,7 @@ from __future__ import annotations
 
 import os
 import stat
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
 from itertools import islice
 from pathlib import Path
@@ -29,9 +30,10 @@ from peer.files import listing
 from peer.files.hash_cache import stamps_of
 from peer.files.listing import Directory, ListedFile, Listing, SourceFile
 from peer.files.mistakes import IGNORE_FILE
+from peer.files.mounts import is_mount_point
 from peer.tasks.directory_watch import DirectoryWatch
 from peer.transfer.watching.settling import EMPTY, Changes, Entry, entries_of, is_file
-from tracker_raft.errors import P2PError
+from tracker_raft.errors import LocalError, P2PError
 
 
 class _Folder(NamedTuple):
@@ -69,6 +71,8 @@ class Tree:
         """Whether the last look has found only changes that the system had reported."""
         self.unread: set[str] = set()
         """The directories among the errors."""
+        self.disks: Collection[str] = ()
+        """The real paths at which disks were mounted."""
         self._watch, self._is_live = watch, is_live
         self._folders: dict[str, _Folder] = {}
         self._errors: dict[str, P2PError] = {}
@@ -311,6 +315,8 @@ class Tree:
                 directory = listing.entered(self.found, directory)
                 with os.scandir(directory.place) as scanned:
                     entries = [*scanned]
+                if inside and self.disks and not entries:
+                    self._require_disk(directory.place)
             except (OSError, P2PError) as error:
                 self._note_error(inside, error)
                 self.unread.add(inside)
@@ -321,6 +327,13 @@ class Tree:
             prefix = f"{inside}/" if inside else ""
             stack += filter(None, [self._add(folder, prefix + one.name, one) for one in entries])
             self._note_if_empty(folder)
+
+    def _require_disk(self, place: str) -> None:
+        if (real := os.path.realpath(place)) in self.disks and not is_mount_point(Path(real)):
+            raise LocalError(
+                f"the disk at {place} is no longer mounted; nothing was shared. To publish the "
+                f"deletion of its files, remove that directory or name it in {IGNORE_FILE}"
+            )
 
     def _add(self, folder: _Folder, path: str, entry: listing.DirEntry) -> Directory | None:
         """List one entry of ``folder``, and return it if it is a directory."""

@@ -81,6 +81,7 @@ class LiveWatcher(Watcher):
         if not (tree.has_files or errors):
             self._require_not_emptied(self._top)
         self._recorder = Recorder(self._name, listing)
+        tree.disks = self._recorder.mounts
         self._newest: tuple[FileRecord | None, Manifest | None] | None = None
         beginning = Beginning(tree, rehash, progress)
         first = beginning.first(self._newest_manifest)
@@ -294,7 +295,9 @@ class LiveWatcher(Watcher):
             self._waiting.refuse_largest(batch, time.monotonic())
             return
         content = self._serve_live(scanned, self._settled, batch)
-        self._recorder.locate(tree.directories())
+        unread = (f"{self._top}/{path}" for path in tree.unread)
+        self._recorder.locate([*tree.directories(), *unread], awaits_disks=True)
+        tree.disks = self._recorder.mounts
         put_newest(self._sent, content.id, (batch, scanned), SENT_MAX)
         self._is_unfinished = True
         self._own.publish(content)
