@@ -101,6 +101,10 @@ class Tree:
         """Why each entry cannot be listed or shared, by its path."""
         return self._errors
 
+    @property
+    def rules(self) -> Mapping[str, bytes]:
+        return self.found.rules
+
     def hides(self, path: str) -> bool:
         """Return whether an error keeps ``path`` from being listed, and no known pattern would."""
         if not self._errors or path in self.entries:

@@ -21,6 +21,7 @@ from typing import Final, NamedTuple, Protocol
 from peer.content.manifest import LIMITS
 from peer.content.pieces import HASH_BYTES
 from peer.files.changing_files import Hashed
+from peer.files.hash_cache import size_in
 from peer.files.listing import ListedFile
 from peer.files.mistakes import IGNORE_FILE
 from peer.files.scan import Scanned
@@ -66,6 +67,10 @@ class Present(Protocol):
 
     @property
     def entries(self) -> Mapping[str, Entry]: ...
+
+    @property
+    def rules(self) -> Mapping[str, bytes]:
+        """The stamps of the ignore file of each directory, even if that file is left out."""
 
     def hides(self, path: str) -> bool:
         """Return whether an error keeps ``path`` from being listed."""
@@ -142,6 +147,9 @@ class Waiting:
         """The earliest times of the next version with growing files, and of any next one."""
         self._deleted_s = -math.inf
         """The time at which a published entry has last gone."""
+        self._rules = {**present.rules}
+        self._rules_changed_s: dict[str, float] = {}
+        """When the ignore file of each directory has changed, until it has settled."""
 
     def paths(self) -> set[str]:
         """Return the paths whose published entry is not the present one."""
@@ -202,6 +210,9 @@ class Waiting:
 
     def review(self, now_s: float) -> None:
         """Record that the errors or the ignore files have changed."""
+        before, self._rules = self._rules, {**self._present.rules}
+        for directory, _ in before.items() ^ self._rules.items():
+            self._rules_changed_s[directory] = now_s
         for path in [path for path in self._hidden if not self._present.hides(path)]:
             self._change_of(path, now_s)
 
@@ -209,6 +220,7 @@ class Waiting:
         """Begin all waits again, because the whole path was away until now."""
         for change in self._changes.values():
             change.since_s = change.changed_s = now_s
+        self._rules_changed_s = dict.fromkeys(self._rules_changed_s, now_s)
 
     def _change_of(self, path: str, now_s: float) -> _Change | None:
         """Return what is known about the change of a path, or None if nothing is to be done."""
@@ -306,11 +318,7 @@ class Waiting:
             path: max(self._settled_s(path, one.changed_s, being_written), one.retry_s)
             for path, one in self._changes.items()
         }
-        unsettled_rules = {
-            path.rpartition("/")[0]: due_s
-            for path, due_s in due.items()
-            if due_s > now_s and path.rpartition("/")[2] == IGNORE_FILE
-        }
+        unsettled_rules = self._unsettled_rules(being_written, now_s)
         missing = ((path, published.get(path)) for path in due if path not in present)
         gone = {path: old for path, old in missing if isinstance(old, ListedFile)}
         moved = {old.stamps: path for path, old in gone.items() if self._trusts_inodes}
@@ -338,6 +346,22 @@ class Waiting:
         if batch and (at_s := self._next_version_s(batch, due, now_s)) > now_s:
             batch, times = {}, [*times, at_s]
         return Plan(orders, batch, min(times, default=math.inf))
+
+    def _unsettled_rules(self, being_written: Collection[str], now_s: float) -> dict[str, float]:
+        """Return the directories whose ignore files have not settled, and when they will have."""
+        unsettled = {}
+        for directory, changed_s in [*self._rules_changed_s.items()]:
+            stamps = self._rules.get(directory)
+            if stamps and f"{directory}/{IGNORE_FILE}".lstrip("/") in being_written:
+                quiet_s = settling.WHILE_OPEN_S
+            else:
+                is_filled = stamps and size_in(stamps)
+                quiet_s = settling.QUIET_S if is_filled else settling.AFTER_DELETION_S
+            if changed_s + quiet_s > now_s:
+                unsettled[directory] = changed_s + quiet_s
+            else:
+                del self._rules_changed_s[directory]
+        return unsettled
 
     def _settled_s(self, path: str, changed_s: float, being_written: Collection[str]) -> float:
         old, now = self._published.entries.get(path), self._present.entries.get(path)

@@ -216,14 +216,18 @@ def test_an_ignored_file_leaves_and_is_not_served_meanwhile(live, docs, state):
     assert "sub/report" not in live.run(8).sizes
 
 
-def test_a_slow_save_of_the_ignore_file_reveals_nothing(live, docs):
+@pytest.mark.parametrize("patterns", [{}, {"exclude": ".*"}, {"include": ["note", "*.key"]}])
+@pytest.mark.parametrize("how", ["emptied", "removed"])
+def test_a_slow_save_of_the_ignore_file_reveals_nothing(live, docs, how, patterns):
     (docs / ".p2pignore").write_text("*.key\n")
     (docs / "sub/id.key").write_text("secret")
-    live.start()
-    (docs / ".p2pignore").write_text("")
+    live.start(**patterns)
+    (docs / ".p2pignore").write_text("") if how == "emptied" else (docs / ".p2pignore").unlink()
     live.run(8)
     (docs / ".p2pignore").write_text("*.key\n")
     assert len(live.run(30).versions) == 1
+    (docs / ".p2pignore").unlink()
+    assert "sub/id.key" in live.run(11).sizes
 
 
 def test_a_stream_of_new_files_makes_a_version_every_ten_seconds(live, docs):
