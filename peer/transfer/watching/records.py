@@ -69,7 +69,11 @@ class Recorder:
         self._held: tuple[Path, int] | None = None
         """The directory of the record, and its locked file."""
         self._manifests: Manifests | None = None
-        self._writing = threading.Lock()
+        self._unmade: Path | None = None
+        self._unstored: Manifest | None = None
+        self._is_unwritten = False
+        """These three say what the disk has refused."""
+        self._writing = threading.RLock()
         self.obstacle: Obstacle | None = None
 
     def begin(self, newest: FileRecord | None) -> bool:
@@ -113,13 +117,19 @@ class Recorder:
     def sending(self, manifest: Manifest) -> None:
         """Record that a write of ``manifest`` is about to leave."""
         with self._writing:
-            if self._held is not None:
-                self._manifests = self._manifests or Manifests(self._held[0])
-                try:
-                    self._manifests.add(manifest)
-                except (OSError, LocalError) as error:
-                    _log.info("cannot record the manifest of %s: %s", self._top, error)
+            self._store(manifest)
         self._write(self._record.sending(manifest.id))
+
+    def retry(self) -> None:
+        """Write what the disk has refused."""
+        with self._writing:
+            if self._unmade is not None:
+                with suppress(OSError, LocalError):
+                    self._make(self._unmade)
+            if self._is_unwritten:
+                self._write(self._record)
+            if self._unstored is not None:
+                self._store(self._unstored)
 
     def published(self, own: FileRecord) -> None:
         """Record that ``own`` is this share's version, and that no earlier write can follow it."""
@@ -130,13 +140,15 @@ class Recorder:
 
     def refused(self) -> None:
         """Remove a new record, because the trackers have refused its first write."""
+        self._unmade = None
         if self._held is not None and not self._record.content:
             shutil.rmtree(self._held[0], ignore_errors=True)
 
     def close(self) -> None:
         """Mark the share as ended. It is idempotent."""
         with self._writing:
-            held, self._held = self._held, None
+            self.retry()
+            held, self._held, self._unmade = self._held, None, None
             if held is not None:
                 with suppress(OSError):
                     os.utime(held[0])
@@ -174,21 +186,33 @@ class Recorder:
         return True
 
     def _make(self, directory: Path) -> None:
+        self._unmade = directory
         directory.parent.parent.mkdir(0o700, parents=True, exist_ok=True)
         directory.parent.mkdir(0o700, exist_ok=True)
-        directory.mkdir(0o700)
+        directory.mkdir(0o700, exist_ok=True)
         if (handle := _locked(directory)) is not None:
-            self._held = directory, handle
+            self._held, self._unmade = (directory, handle), None
             for one in (directory.parent, directory.parent.parent):
                 _sync(one)
 
+    def _store(self, manifest: Manifest) -> None:
+        self._unstored = manifest
+        if self._held is not None:
+            self._manifests = self._manifests or Manifests(self._held[0])
+            try:
+                self._manifests.add(manifest)
+                self._unstored = None
+            except (OSError, LocalError) as error:
+                _log.info("cannot record the manifest of %s: %s", self._top, error)
+
     def _write(self, record: ShareRecord) -> None:
         with self._writing:
-            self._record = record
+            self._record, self._is_unwritten = record, True
             if self._held is not None:
                 try:
                     write_whole(self._held[0] / "share.json", record.encode())
                     _sync(self._held[0])
+                    self._is_unwritten = False
                 except (OSError, LocalError) as error:
                     _log.info("cannot record the share of %s: %s", self._top, error)
 

@@ -403,6 +403,7 @@ class Watcher:
     def _check_name(self) -> float:
         """End the service of earlier versions, and raise if the name is another's now."""
         self._versions.retire(self._own.record.content, self._settled)
+        self._recorder.retry()
         try:
             self._own.check(ASK_S)
         except (NameLost, Forbidden):

@@ -2,7 +2,7 @@
 
 import json
 import shutil
-from itertools import count
+from itertools import count, product
 
 import pytest
 from click.testing import CliRunner
@@ -10,7 +10,7 @@ from live_shares import append
 
 import peer
 from peer.cli.share import share
-from peer.transfer.watching import manifests
+from peer.transfer.watching import manifests, records
 from peer.transfer.watching.live import beginning
 from tracker_raft import BadRequest, Conflict, LocalError
 
@@ -93,6 +93,32 @@ def test_without_the_last_manifest_only_replace_leaves_an_entry_out(
     with pytest.raises(Conflict, match=r"cannot read .*sub.* would look deleted.* --replace"):
         live.start()
     assert {*live.start(replace=True).sizes} == {"note"} and "would look deleted" in caplog.text
+
+
+@pytest.mark.parametrize("retry", ["at the check of the name", "at the end"])
+@pytest.mark.parametrize("is_full_at_first", [False, True])
+def test_the_record_is_written_once_the_disk_has_room_again(
+    live, docs, monkeypatch, is_full_at_first, retry
+):
+    def full(*_):
+        raise OSError(28, "No space left on device")
+
+    if not is_full_at_first:
+        live.start()
+    with monkeypatch.context() as patch:
+        for module, name in product((manifests, records), ("write_whole", "open_own")):
+            patch.setattr(module, name, full)
+        if is_full_at_first:
+            live.start()
+        (docs / "sub/new").write_text("new")
+        live.run(3)
+    if retry == "at the check of the name":
+        live.watcher._check_name()
+        monkeypatch.setattr(records.Recorder, "retry", lambda _: None)  # as after a kill
+    live.stop()
+    (docs / "note").write_text("two")
+    (docs / "sub").chmod(0)
+    assert live.start().has("note", b"two") and live.has("sub/new", b"new")
 
 
 def test_a_start_without_a_readable_file_keeps_the_last_version(live, docs):
