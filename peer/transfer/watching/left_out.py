@@ -33,16 +33,21 @@ DESKTOPS_DIRECTORIES: Final = (
     *("$RECYCLE.BIN", "System Volume Information", ".Trash-[0-9]*"),
 )
 """The directories in which systems keep the index and the deleted files of a volume."""
-_LEFT_FILES: Final = compile_patterns((*EDITORS_FILES, *DESKTOPS_FILES))
+_EDITORS: Final = compile_patterns(EDITORS_FILES)
+_DESKTOPS: Final = compile_patterns(DESKTOPS_FILES)
 _LEFT_DIRECTORIES: Final = compile_patterns(DESKTOPS_DIRECTORIES)
 
 
 class WatchedSelection(Selection):
     """The selection ``given`` of the directory ``top``, without the files of editors and
-    desktops, the output of this process, the hash cache and the directory ``records``."""
+    desktops, the output of this process, the hash cache and the directory ``records``. An
+    ``include`` pattern without wildcards wins over the lists of what desktops write."""
 
     def __init__(self, given: Selection, top: Path, records: Path | None) -> None:
         super().__init__(given.include, given.exclude)
+        literal = [one for one in given.include if not {*"*?["} & {*one}]
+        self._named = compile_patterns([one for one in literal if _DESKTOPS.fullmatch(one)])
+        self._named_parts = {part for one in literal for part in one.split("/")}
         cache = hash_cache.from_environment()
         self._top = _real(top)
         self._records = None if records is None else _real(records)
@@ -63,14 +68,16 @@ class WatchedSelection(Selection):
 
     def takes(self, path: str) -> bool:
         above, _, name = path.rpartition("/")
-        if path in self.outputs or path in self._made or _LEFT_FILES.fullmatch(name):
+        if path in self.outputs or path in self._made or _EDITORS.fullmatch(name):
+            return False
+        if _DESKTOPS.fullmatch(name) and not self._named.fullmatch(path):
             return False
         is_cached = name.endswith(hash_cache.SUFFIX) and self._leads_to(above, self._cache)
         return not is_cached and super().takes(path)
 
     def enters(self, directory: str) -> bool:
         name = directory.rpartition("/")[2]
-        if _LEFT_DIRECTORIES.fullmatch(name):
+        if _LEFT_DIRECTORIES.fullmatch(name) and name not in self._named_parts:
             return False
         if self._records is not None and name == self._records.name:
             return not self._leads_to(directory, self._records) and super().enters(directory)

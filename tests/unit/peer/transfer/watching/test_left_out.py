@@ -25,6 +25,22 @@ def test_what_desktops_write_by_themselves_is_left_out(tmp_path):
     assert ({*found.files}, found.directories) == (taken, [])
 
 
+@pytest.mark.parametrize(
+    ("include", "taken"),
+    [
+        (["desktop.ini"], {"desktop.ini", "d/desktop.ini"}),
+        (["d/desktop.ini", "e"], {"d/desktop.ini", "e/a"}),
+        (["/desktop.ini", "d"], {"desktop.ini"}),
+        (["._a", ".Trashes/a"], {"e/._a", ".Trashes/a"}),
+        (["*.ini", "._*", "a"], {"e/a"}),
+    ],
+)
+def test_a_pattern_without_wildcards_takes_the_file_that_it_names(tmp_path, include, taken):
+    make(tmp_path, ["desktop.ini", "d/desktop.ini", "e/a", "e/._a", ".Trashes/a"])
+    selection = WatchedSelection(Selection(include), tmp_path, None)
+    assert {*walk(tmp_path, False, selection).files} == taken
+
+
 @pytest.mark.parametrize("has_proc", [True, False])
 @pytest.mark.parametrize("errors", ["top/logs/deep/errors", "outside"])
 def test_its_own_output_is_left_out(tmp_path, monkeypatch, has_proc, errors):
