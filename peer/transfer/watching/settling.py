@@ -47,6 +47,10 @@ def is_file(path: str, entry: Entry | None) -> bool:
     return entry is not None and entry is not EMPTY and path.rpartition("/")[2] != IGNORE_FILE
 
 
+def any_file(entries: Mapping[str, Entry]) -> bool:
+    return any(map(is_file, entries, entries.values()))
+
+
 def if_restless(top: str) -> str:
     """Return the remedy for a file that never rests. Another pattern would make another share."""
     return f"If that file always changes, name it in {top}/{IGNORE_FILE}. {IF_INDEPENDENT}"

@@ -32,7 +32,7 @@ from peer.files.listing import Directory, ListedFile, Listing, SourceFile
 from peer.files.mistakes import IGNORE_FILE
 from peer.files.mounts import is_mount_point
 from peer.tasks.directory_watch import DirectoryWatch
-from peer.transfer.watching.settling import EMPTY, Changes, Entry, entries_of, is_file
+from peer.transfer.watching.settling import EMPTY, Changes, Entry, any_file, entries_of
 from tracker_raft.errors import LocalError, P2PError
 
 
@@ -126,7 +126,7 @@ class Tree:
 
     @property
     def has_files(self) -> bool:
-        return any(map(is_file, self.entries, self.entries.values()))
+        return any_file(self.entries)
 
     @property
     def must_list_all(self) -> bool:

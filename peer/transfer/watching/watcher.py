@@ -35,9 +35,9 @@ from peer.transfer.watching.settling import (
     IF_INDEPENDENT,
     Changes,
     Settling,
+    any_file,
     entries_of,
     if_restless,
-    is_file,
 )
 from peer.transfer.watching.tree import Tree
 from peer.transfer.watching.versions import Versions
@@ -173,7 +173,7 @@ class Watcher:
             error.message += f". {IF_INDEPENDENT}"
             error.args = (error.message,)
             raise error
-        has_files = any(is_file(*one) for one in entries_of(listing).items())
+        has_files = any_file(entries_of(listing))
         if not has_files:
             self._require_not_emptied(listing.top)
         self._settling = Settling(listing.top, listing.kind, has_files=has_files)

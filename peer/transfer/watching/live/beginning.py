@@ -20,7 +20,7 @@ from peer.transfer.watching import settling
 from peer.transfer.watching.live.published import Published, Put, unproven
 from peer.transfer.watching.live.reading import Reader
 from peer.transfer.watching.live.waiting import Order, Reading
-from peer.transfer.watching.settling import EMPTY, is_file
+from peer.transfer.watching.settling import EMPTY, any_file, is_file
 from peer.transfer.watching.tree import Tree
 from tracker_raft.errors import BadRequest, LocalError
 from tracker_raft.support.system import real_time as time
@@ -67,7 +67,7 @@ class Beginning:
             if old is None or old.kind is not kind:
                 return First(published, batch, unread)
             kept = self._kept(old, published, batch)
-            is_bare = not any(is_file(*one) for one in published.entries.items()) and not any(
+            is_bare = not any_file(published.entries) and not any(
                 is_file(path, put.entry) for path, put in batch.items()
             )
             if is_bare and old.files:  # no file is really there, so none may look deleted

@@ -28,7 +28,7 @@ from peer.transfer.watching.live.reading import Reader
 from peer.transfer.watching.live.waiting import Order, Waiting
 from peer.transfer.watching.own_name import NotWatchable
 from peer.transfer.watching.records import Recorder
-from peer.transfer.watching.settling import Changes, Settling, is_file
+from peer.transfer.watching.settling import Changes, Settling, any_file
 from peer.transfer.watching.tree import Tree
 from peer.transfer.watching.watcher import Watcher
 from tracker_raft.errors import LocalError, NotFound, P2PError, TooLarge
@@ -100,8 +100,7 @@ class LiveWatcher(Watcher):
         self._hashes = Hashes(self._top, scanned, beginning.read_from_ns)
         for young in self._hashes.unsure - self._waiting.paths():
             self._waiting.doubt(young, now_s)
-        has_files = any(map(is_file, old, old.values()))
-        self._settling = Settling(self._top, tree.kind, has_files=has_files)
+        self._settling = Settling(self._top, tree.kind, has_files=any_file(old))
         self._reader, self._notices = Reader(scanned.manifest.piece_bytes), Notices()
         self._comparing: dict[str, Order] = {}
         """The orders that only tell what is left of the served versions."""
@@ -134,9 +133,8 @@ class LiveWatcher(Watcher):
         record, manifest = self._newest or (None, None)
         if record is None or record.content == first.published.scanned.manifest.id:
             return
-        entries = first.published.entries
         why = first.unread[min(first.unread)] if first.unread else ""
-        if record.size and not any(map(is_file, entries, entries.values())):
+        if record.size and not any_file(first.published.entries):
             if not why:
                 self._require_not_emptied(self._top)
             raise NotWatchable(
@@ -211,8 +209,7 @@ class LiveWatcher(Watcher):
         return 0.0
 
     def _has_files(self) -> bool:
-        entries = self._published.entries
-        return any(map(is_file, entries, entries.values()))
+        return any_file(self._published.entries)
 
     def _advance(self) -> float:
         """Read for a moment, publish what is ready, and return the time until the next look."""
