@@ -36,6 +36,7 @@ from tracker_raft.protocol.commands import FileRecord
 from tracker_raft.support.backoff import backoff_s
 from tracker_raft.support.bounded import put_newest
 from tracker_raft.support.output.last_resort import always_heard
+from tracker_raft.support.output.units import first_few
 from tracker_raft.support.system import real_time as time
 
 _log = always_heard(logging.getLogger(__name__))
@@ -157,6 +158,11 @@ class LiveWatcher(Watcher):
     def _watch(self) -> None:
         with closing(self._reader):
             super()._watch()
+        if paths := self._waiting.unpublished():
+            _log.warning(
+                "the last changes of %s are not published; the next start of the share does that",
+                first_few([repr(path or self._top) for path in paths]),
+            )
 
     def _note(self, changes: Changes, hidden: Iterable[str], at_s: float, now_s: float) -> None:
         tree = self._tree

@@ -7,7 +7,7 @@ Rules
 * What cannot be listed or read has not gone, so it keeps its entry for as long as that lasts.
 * A file that never rests is published only if it has grown, and still begins with the bytes of an
   earlier reading. All such files share one version in :data:`GROWING_S`. So do those that rest
-  between their lines, from their second growth on.
+  between their lines, unless they have not grown for that long. People write at the end too.
 * Once the bytes of a file have changed under equal stamps, it rests only if two readings agree.
 * A new entry waits for the ignore files above it, and the old name of a file for the new one.
 """
@@ -155,6 +155,17 @@ class Waiting:
         """Return the paths whose published entry is not the present one."""
         return {*self._changes, *self._hidden}
 
+    def unpublished(self) -> list[str]:
+        """Return the paths with a change that still waits. A log may be published to its end."""
+        present, published = self._present.entries, self._published.entries
+        pairs = ((path, present.get(path), published.get(path)) for path in self._changes)
+        return sorted(
+            path
+            for path, now, old in pairs
+            if now != old
+            and not (isinstance(old, ListedFile) and not old.stamps and _size(now) == _size(old))
+        )
+
     def wants(self, order: Order) -> bool:
         return (change := self._changes.get(order.path)) is not None and change.order is order
 
@@ -235,6 +246,8 @@ class Waiting:
         return None
 
     def _new_change(self, path: str, now_s: float) -> _Change:
+        if self._growing.get(path, math.inf) <= now_s:
+            del self._growing[path]
         check_s = max(now_s + TRIAL_S, self._growing.get(path, now_s))
         change = self._changes[path] = _Change(now_s, now_s, check_s)
         if _size(self._present.entries.get(path)) >= _size(self._published.entries.get(path)) > 0:

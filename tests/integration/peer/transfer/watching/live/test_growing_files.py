@@ -63,6 +63,28 @@ def test_a_log_delays_neither_a_save_nor_a_first_added_line(live, docs):
     assert live.run(3).has("note", b"another and longer text")
 
 
+def test_a_diary_is_published_at_each_save_beside_a_log(live, docs):
+    live.every(1, lambda: append(docs / "log"))
+    live.start().run(33)
+    for _ in range(4):
+        append(docs / "note")
+        assert live.run(4).has("note", (docs / "note").read_bytes())
+        live.run(33)
+
+
+def test_the_end_of_a_share_names_what_is_not_published(live, docs, caplog):
+    live.start()
+    append(docs / "note")
+    live.run(3)
+    append(docs / "note")
+    (docs / "new").write_text("saved just now")
+    live.run(1).watcher._scope.cancel.set()
+    live.watcher._watch()
+    assert caplog.messages == [
+        "the last changes of 'new', 'note' are not published; the next start of the share does that"
+    ]
+
+
 @pytest.mark.parametrize("at", [0, PIECE + 1, len(DATA) - 1])
 @pytest.mark.parametrize("published", [DATA, b"", None], ids=["whole", "empty", "new"])
 def test_a_database_that_grows_is_not_published(live, docs, at, published):
