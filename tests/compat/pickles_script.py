@@ -68,7 +68,9 @@ def shown(thing):
     if inspect.isclass(thing):
         return thing.__qualname__
     if dataclasses.is_dataclass(thing):
-        values = [getattr(thing, one.name) for one in dataclasses.fields(thing)]
+        pairs = ((one, getattr(thing, one.name)) for one in dataclasses.fields(thing))
+        # A later release may add a keyword field, which an older pickle leaves at its default.
+        values = [value for one, value in pairs if not (one.kw_only and value == one.default)]
         return type(thing).__name__ + shown(values)
     return f"({', '.join(map(shown, thing))})" if isinstance(thing, list | tuple) else repr(thing)
 

@@ -119,7 +119,8 @@ def test_the_command_respects_the_destination_and_loses_no_file(run, words, plac
 def test_the_command_replaces_a_file_only_for_a_user_who_asked_for_that(run):
     Path("docs").mkdir()
     Path("docs/q1.csv").write_text("mine")
-    assert "--update" not in run("get", "team/docs/q1.csv").stderr
+    *said, command = run("get", "team/docs/q1.csv").stderr.splitlines()
+    assert "--update" not in command and "which exists; to replace it, add --update" in said[-1]
     paste(run("get", "team/docs/q1.csv", "--update").stderr)
     assert here() == {"docs/q1.csv": "'q1.csv'"}
 
