@@ -293,7 +293,10 @@ def _occupied(destination: Path) -> LocalError:
         return Occupied(f"{found}. To replace it: {update}")
     if _works_in(destination):  # an update would be refused
         return LocalError(f"{found}. {INTO}")
-    return Occupied(f"{found}. {INTO}. To replace it, deleting what this version lacks: {update}")
+    return Occupied(
+        f"{found}. {INTO}. To replace it, overwriting your edits and deleting what this version "
+        f"lacks: {update}"
+    )
 
 
 def _check_file_or_directory(destination: Path) -> None:

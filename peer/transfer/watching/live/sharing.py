@@ -43,6 +43,8 @@ _log = always_heard(logging.getLogger(__name__))
 
 SENT_MAX: Final = 8
 """How many versions of unknown outcome are remembered."""
+LAST_LOOK_S: Final = 1.0
+"""A share that ends lists its path once more, unless that takes longer than this."""
 MANIFEST_S: Final = 5.0
 """How long a start without a record asks other peers for the newest manifest."""
 
@@ -158,6 +160,8 @@ class LiveWatcher(Watcher):
     def _watch(self) -> None:
         with closing(self._reader):
             super()._watch()
+        if self._listing_s < LAST_LOOK_S:  # the report of the last save may still be on its way
+            self._waiting.changed(self._tree.look(at_all=True), time.monotonic())
         if paths := self._waiting.unpublished():
             _log.warning(
                 "the last changes of %s are not published; the next start of the share does that",

@@ -96,7 +96,7 @@ def test_a_directory_still_takes_the_place_of_a_folder(ann, folder, tmp_path):
     (tree := tmp_path / "tree").mkdir()
     (tree / "one").write_text("1")
     shared = ann.share(tree)
-    with pytest.raises(LocalError, match="deleting what this version lacks"):
+    with pytest.raises(LocalError, match="your edits and deleting what this version lacks"):
         ann.fetch("tree", folder)
     assert "--update" not in get("tree", "-o", ".", status=1), "it would be refused"
     assert texts(ann.fetch("tree", folder, update=True).path) == {"one": "1"}

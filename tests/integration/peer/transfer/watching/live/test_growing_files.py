@@ -77,8 +77,9 @@ def test_the_end_of_a_share_names_what_is_not_published(live, docs, caplog):
     append(docs / "note")
     live.run(3)
     append(docs / "note")
+    live.run(1)
     (docs / "new").write_text("saved just now")
-    live.run(1).watcher._scope.cancel.set()
+    live.watcher._scope.cancel.set()
     live.watcher._watch()
     assert caplog.messages == [
         "the last changes of 'new', 'note' are not published; the next start of the share does that"
