@@ -17,7 +17,6 @@ from pathlib import Path
 import click
 
 from bench.harness import measure
-from tracker_raft.cli.node import tune_garbage_collection
 from tracker_raft.config import Address, Member, NodeConfig
 from tracker_raft.machine import TrackerMachine
 from tracker_raft.protocol.commands import OpenSession
@@ -28,6 +27,7 @@ from tracker_raft.raft.membership.known_identities import KnownIdentities
 from tracker_raft.raft.replica import Replica
 from tracker_raft.raft.startup.load import recover
 from tracker_raft.raft.transport.links import TcpLinks
+from tracker_raft.support.system.young_objects import tune_garbage_collection
 from tracker_raft.versions import NEWEST, RAISE_VERSION
 
 TICK_S = 0.001

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import gc
 import logging
 import os
 import signal
@@ -27,6 +26,7 @@ from tracker_raft.node.options import Start
 from tracker_raft.node.tracker_node import TrackerNode
 from tracker_raft.support.output import log_format as logs
 from tracker_raft.support.system import arguments, descriptors, readiness
+from tracker_raft.support.system.young_objects import LOOK_S, YoungObjects, tune_garbage_collection
 
 log = logging.getLogger(__name__)
 
@@ -312,28 +312,16 @@ class WholeProcess(TrackerNode):
 
     def _loaded(self) -> None:
         # Imported here: other commands need no event loop.
-        from tracker_raft.support.system.young_objects import collect_in_small_steps
+        from tracker_raft.node.loop import call_while_awake
 
         tune_garbage_collection()
-        collect_in_small_steps()
+        call_while_awake(LOOK_S, YoungObjects().look)
 
     def _worded(self, error: P2PError) -> P2PError:
         return error
 
     def _report(self, error: P2PError) -> None:
         """Do nothing, because the command prints the error as it exits."""
-
-
-def tune_garbage_collection() -> None:
-    """Keep garbage collections short for any number of files.
-
-    Excludes the loaded state from collections, and makes none of the oldest generation: it
-    has millions of objects, and the state machine creates no reference cycles. The others look at a
-    few thousand new objects each time, because all clients wait meanwhile.
-    """
-    gc.collect()
-    gc.freeze()
-    gc.set_threshold(2_000, 5, 2**31 - 1)
 
 
 def end_with_parent(pipe: int) -> None:

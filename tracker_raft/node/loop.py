@@ -51,7 +51,8 @@ class TrackerLoop(asyncio.SelectorEventLoop):
     time = staticmethod(real_time.quick_monotonic)
 
     def __init__(self) -> None:
-        super().__init__(FewEvents())
+        self.events = FewEvents()
+        super().__init__(self.events)
         self._jobs = OwnThreads()
         self._opened: weakref.WeakSet[asyncio.Transport] = weakref.WeakSet()
 
@@ -79,6 +80,13 @@ class TrackerLoop(asyncio.SelectorEventLoop):
     def close(self) -> None:
         self._jobs.shutdown()  # a job may write to the data directory, whose lock ends next
         super().close()
+
+
+def call_while_awake(period_s: float, chore: Callable[[], None]) -> None:
+    """Give this thread's loop its one chore. See :meth:`FewEvents.call_while_awake`."""
+    loop = asyncio.get_running_loop()
+    assert isinstance(loop, TrackerLoop)
+    loop.events.call_while_awake(period_s, chore)
 
 
 def run(work: Callable[[], Coroutine[Any, Any, None]]) -> None:

@@ -6,9 +6,13 @@ close in the same moment, that would keep a tracker from its heartbeats: 4,000 t
 
 from __future__ import annotations
 
+import math
 import selectors
 from collections import deque
+from collections.abc import Callable
 from typing import Final
+
+from tracker_raft.support.system.real_time import quick_monotonic
 
 EVENTS_MAX: Final = 128
 """The most events that one ``select`` reports. With fewer, many honest clients would cost more,
@@ -24,10 +28,20 @@ class FewEvents(selectors.DefaultSelector):
     def __init__(self) -> None:
         super().__init__()
         self._left: deque[Event] = deque()
+        self._chore: Callable[[], None] = lambda: None
+        self._period_s = self._due_s = math.inf
+
+    def call_while_awake(self, period_s: float, chore: Callable[[], None]) -> None:
+        """Call ``chore`` at the end of a ``select``, at most once in ``period_s``. Unlike a timer,
+        it never wakes the thread."""
+        self._chore, self._period_s, self._due_s = chore, period_s, 0.0
 
     def select(self, timeout: float | None = None) -> list[Event]:
         if not self._left:
             found = super().select(timeout)
+            if (now_s := quick_monotonic()) >= self._due_s:
+                self._due_s = now_s + self._period_s
+                self._chore()
             if len(found) <= EVENTS_MAX:
                 return found
             self._left.extend(found)

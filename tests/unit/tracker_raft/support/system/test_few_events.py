@@ -59,3 +59,15 @@ def test_what_was_closed_or_changed_meanwhile_is_not_reported(crowd: list[socket
         assert {key.data for key in later} == {"old"}
         new = {key.fileobj for _ in range(3) for key, _ in selector.select(0) if key.data == "new"}
         assert new == {changed}
+
+
+def test_a_chore_runs_once_in_its_period_and_shortens_no_wait(monkeypatch) -> None:
+    """Broken: an idle tracker wakes for the chore, or a busy one does it in every turn."""
+    waits, done = [], []
+    monkeypatch.setattr(selectors.DefaultSelector, "select", lambda _, s: waits.append(s) or [])
+    with FewEvents() as selector:
+        selector.call_while_awake(1, lambda: done.append(few_events.quick_monotonic()))
+        for now_s in (10, 10.5, 11, 20, 20.5):
+            monkeypatch.setattr(few_events, "quick_monotonic", lambda now_s=now_s: now_s)
+            selector.select(60)
+    assert (done, waits) == ([10, 11, 20], [60] * 5)
