@@ -19,7 +19,8 @@ Modules, in reading order
    operations of an entry, and :mod:`.applied` is the result.
 2. :mod:`.sessions` makes each write run once. It keeps replies (:mod:`.kept_reply`) for retries.
 3. :mod:`.handlers` runs the operations on the :mod:`.tables`. :mod:`.part` is their interface.
-   :mod:`.other_parts` has what the core asks of the tables of the fleet and the origins.
+   :mod:`.other_parts` has what the core asks of the tables of the fleet and the origins, and
+   :mod:`.fleet_work` leaves the fleet out of the entries in which it has no work.
 4. :mod:`.names` stores names, versions and tags, and :mod:`.swarm` stores who serves them.
 5. :mod:`.access` stores keys, rights and the audit trail, and :mod:`.settings` the settings of the
    cluster.

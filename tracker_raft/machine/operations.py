@@ -6,13 +6,21 @@ diverge.
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Any, Final
 
 from tracker_raft.errors import BadRequest
 from tracker_raft.machine.legacy import decoding
 from tracker_raft.machine.other_parts import LaterFields
 from tracker_raft.protocol.commands import OpenSession, Operation, Publish
-from tracker_raft.protocol.entries import ROW, SIGNED_ROW, Body, Entry, operation_name
+from tracker_raft.protocol.entries import (
+    ROW,
+    SIGNED_ROW,
+    Body,
+    Entry,
+    LoggedOperation,
+    operation_name,
+)
 from tracker_raft.protocol.operation_list import DECLARED, RENEW_MANY, WRITES
 from tracker_raft.versions import (
     NEWEST,
@@ -44,6 +52,15 @@ def width(body: Body) -> int:
     if isinstance(body, tuple) or body.get("op") not in WIDE:
         return 1
     return _LOGGED[body["op"]].width(body)
+
+
+def names_of_maps(operations: Iterable[LoggedOperation]) -> set[str]:
+    """Return the names of the operations that are maps. The others are publishes or invalid."""
+    names = set()
+    for _, _, _, body in operations:
+        if isinstance(body, dict) and type(op := body.get("op")) is str:
+            names.add(op)
+    return names
 
 
 def unknown(entry: Entry) -> str | None:

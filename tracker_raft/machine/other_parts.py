@@ -1,11 +1,14 @@
 """The interfaces through which the core's rules call the tables of the other parts. Pure.
 
 :mod:`.tables` supplies the objects. :mod:`.names.release_rules` has what the registry calls.
+
+An empty table must cost nothing. So each interface shows the dicts that hold its rows, and the core
+looks at them before it calls. An owner never replaces such a dict, and the core only reads it.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence, Sized
 from typing import Protocol
 
 from tracker_raft.machine.names.record import Version
@@ -18,13 +21,14 @@ from tracker_raft.versions import Features
 class Fleet(Protocol):
     """The agents, placements, pushes and rollouts (:mod:`tracker_raft.fleet.machine`)."""
 
-    @property
-    def agents(self) -> int:
-        """The number of agents, with those that have gone."""
-
-    @property
-    def placed(self) -> int:
-        """The number of references that are placed."""
+    agents: Sized
+    """The agents, with those that have gone."""
+    placed: Sized
+    """The references that are placed."""
+    followers: Sequence[Sized]
+    """The tables whose rows must follow the changes of names and swarms, in the same entry."""
+    by_name: Sequence[Sized]
+    """The tables that :meth:`name_removed` changes."""
 
     @property
     def has_news(self) -> bool:
@@ -60,9 +64,7 @@ class BoundNames(Protocol):
     """The names that are bound to an origin and not published yet
     (:mod:`tracker_raft.origins.machine`). The content of such a name is a *draft*."""
 
-    def __len__(self) -> int: ...
-
-    def __contains__(self, name: str) -> bool: ...
+    names: Collection[str]
 
     def concern(self, publishes: Iterable[LoggedOperation]) -> bool:
         """Return whether any of these publishes, in array form, has a bound name."""

@@ -23,8 +23,9 @@ from tracker_raft.machine.access.namespaces import NamespaceTable
 from tracker_raft.machine.access.publishers import PublisherTable
 from tracker_raft.machine.access.role_requests import RoleRequestTable
 from tracker_raft.machine.access.rollover import RolloverTable
+from tracker_raft.machine.fleet_work import FleetWork
 from tracker_raft.machine.handlers import access, cluster, names, swarm
-from tracker_raft.machine.handlers.dispatch import require_handlers
+from tracker_raft.machine.handlers.dispatch import HANDLERS, require_handlers
 from tracker_raft.machine.names.history import ChangeHistory
 from tracker_raft.machine.names.registry import Registry
 from tracker_raft.machine.operations import Decoder
@@ -39,8 +40,8 @@ from tracker_raft.machine.swarm.unseeded import UnseededContents
 from tracker_raft.machine.upgrades import Migration, begin_sweep
 from tracker_raft.origins.machine import handlers as origins
 from tracker_raft.origins.machine.table import OriginTable
-from tracker_raft.protocol.commands import OpenSession
-from tracker_raft.protocol.operation_list import DECLARED
+from tracker_raft.protocol.commands import CloseSession, OpenSession
+from tracker_raft.protocol.operation_list import DECLARED, RENEW_MANY
 from tracker_raft.protocol.records import FileRecord
 from tracker_raft.versions import Features
 
@@ -48,6 +49,14 @@ HANDLER_MODULES: Final = names, swarm, access, cluster, placements, pushes, orig
 """Importing these registers their handlers."""
 # The machine opens sessions itself: the tracker adds a field to the logged operation.
 require_handlers(cls for cls in DECLARED.values() if cls is not OpenSession)
+
+_EVERYDAY: Final = names.__name__, swarm.__name__
+LETS_FLEET_REST: Final = frozenset(
+    {cls.op for cls, run in HANDLERS.items() if run.__module__ in _EVERYDAY}
+    | {OpenSession.op, CloseSession.op, RENEW_MANY}
+)
+"""The operations that change no rights, and give the fleet work only through its followers. Any
+other one wakes the fleet for its entry (:mod:`.fleet_work`)."""
 
 MIGRATIONS: Final = (
     Migration(Features.counted_copies.since, fleet_upgrades.make_demands, rules=4),
@@ -119,6 +128,8 @@ class Tables:
             self.placements.rollouts.releases_of,
         )
         self.fleet: Fleet = FleetTables(self.placements, self.pushes)
+        timed = self.pushes, self.placements  # pushes before the copies of what they have staged
+        self.fleet_work = FleetWork(timed, self.fleet.followers)
         self.bound_names: BoundNames = self.origins
         self.parts: tuple[StatePart, ...] = (
             self.changes,  # first: they are written soon, and later ones then need not be tracked
@@ -135,15 +146,14 @@ class Tables:
             self.accounts,
             self.audit,
             self.rollover,
-            self.pushes,  # before the copies of what they have staged
-            self.placements,
+            self.fleet_work,
             self.origins,
             self.publishers,
             self.backed_up,
         )
         """All parts of the state, in the order in which they expire and are written to a snapshot.
         That order is part of the format."""
-        self.ending: tuple[StatePart, ...] = self.audit, self.sweep, self.placements, self.changes
+        self.ending: tuple[StatePart, ...] = self.audit, self.sweep, self.fleet_work, self.changes
         """The parts that finish each entry, in that order. It is a replicated rule: the placements
         follow what the sweep has removed, and both add to the changes."""
 

@@ -40,7 +40,7 @@ from tracker_raft.machine.applied import Applied, Outcome
 from tracker_raft.machine.handlers.dispatch import HANDLERS, Call
 from tracker_raft.machine.kept_reply import UNREADABLE, mark_of
 from tracker_raft.machine.names.publishing import are_alike, kind_of, run_together
-from tracker_raft.machine.operations import OUTSIDE_SESSIONS, WIDE, unknown, width
+from tracker_raft.machine.operations import OUTSIDE_SESSIONS, WIDE, names_of_maps, unknown, width
 from tracker_raft.machine.part import TimedPart
 from tracker_raft.machine.snapshot import row_checks
 from tracker_raft.machine.snapshot.cursor import SnapshotCursor
@@ -48,7 +48,7 @@ from tracker_raft.machine.snapshot.digest import Digest
 from tracker_raft.machine.snapshot.loader import SnapshotLoader
 from tracker_raft.machine.swarm.overview import Overview
 from tracker_raft.machine.swarm.swarm_table import SwarmCapacity
-from tracker_raft.machine.tables import DECODER, Tables
+from tracker_raft.machine.tables import DECODER, LETS_FLEET_REST, Tables
 from tracker_raft.machine.upgrades import raise_version
 from tracker_raft.protocol.access import Actor
 from tracker_raft.protocol.commands import (
@@ -60,7 +60,7 @@ from tracker_raft.protocol.commands import (
     check_int,
 )
 from tracker_raft.protocol.costs import NAMES_MAX, SMALL
-from tracker_raft.protocol.entries import LoggedOperation, operation_name, unpack_entry
+from tracker_raft.protocol.entries import LoggedOperation, unpack_entry
 from tracker_raft.protocol.operation import Kind, names_written
 from tracker_raft.protocol.operation_list import COSTS, RENEW_MANY
 from tracker_raft.protocol.quotas import UNLIMITED
@@ -106,7 +106,7 @@ class TrackerMachine:
         self._sessions, self._registry, self._fleet = tables.sessions, tables.registry, tables.fleet
         self._timed = [part for part in tables.parts if isinstance(part, TimedPart)]
         self._expiring = [part for part in self._timed if type(part).expire is not TimedPart.expire]
-        self._ending = tables.ending
+        self._ending, self._fleet_work = tables.ending, tables.fleet_work
         self._by_kind = {table.kind: table for part in tables.parts for table in part.tables()}
         self._limits = limits
         self._changed: Callable[[], None] | None = None
@@ -123,7 +123,7 @@ class TrackerMachine:
         """Estimate the work of applying the operation ``op`` of ``size`` bytes to this state."""
         each, per_byte, per_name = COSTS.get(op, SMALL)
         if per_name:
-            each += per_name * min(self._fleet.placed, NAMES_MAX)
+            each += per_name * min(len(self._fleet.placed), NAMES_MAX)
         return each + per_byte * size
 
     def apply(self, index: int, entry: bytes) -> Applied:
@@ -148,20 +148,25 @@ class TrackerMachine:
         repeats = sessions.repeats
         self.time_ms = time_ms = max(decoded.time_ms, self.time_ms)
         self._registry.wall_ms = decoded.wall_ms if self.features.metadata else 0
+        positions: list[int] | None = None
+        end = len(operations)
+        if not together:
+            names = names_of_maps(operations)
+            if not names <= LETS_FLEET_REST:
+                self._fleet_work.wake()
+            if not names.isdisjoint(WIDE):
+                *positions, end = accumulate((width(body) for *_, body in operations), initial=0)
+        fleet_works = time_ms >= self._fleet_work.rests_until_ms
         for timed in self._expiring:
             timed.expire(time_ms)
         horizon, kept = changes.horizon, len(changes)
-        positions: list[int] | None = None
-        end = len(operations)
-        if not together and any(operation_name(body) in WIDE for *_, body in operations):
-            *positions, end = accumulate((width(body) for *_, body in operations), initial=0)
         outcomes = self._run(operations, positions or range(end), together)
         place = index, end
         for part in self._ending:
             part.end_entry(time_ms, place)
         if self._changed and (len(changes) != kept or changes.horizon != horizon):
             self._changed()
-        if self._assigned and self._fleet.has_news:
+        if fleet_works and self._assigned and self._fleet.has_news:
             self._assigned()
         again = None
         if sessions.repeats > repeats:
@@ -195,7 +200,7 @@ class TrackerMachine:
         namespaces, bound = self._tables.namespaces, self._tables.bound_names
         if namespaces and namespaces.concern(publishes):
             return True
-        return bool(bound) and bound.concern(publishes)
+        return bool(bound.names) and bound.concern(publishes)
 
     def _note_publishes(
         self, operations: Sequence[LoggedOperation], first: int, outcomes: Sequence[Outcome]
@@ -233,7 +238,8 @@ class TrackerMachine:
             self.namespaces.check(actor, names_written(operation))
             call = Call(actor, self.time_ms, self.time_ms, position)
             ok = HANDLERS[type(operation)](operation, self._tables, call)
-            self._fleet.written_by(actor)
+            if self._fleet.placed:
+                self._fleet.written_by(actor)
             if actor is not None:
                 self._tables.audit.note_write(position, actor, operation, ok)
             reply = {"ok": ok}
@@ -248,7 +254,8 @@ class TrackerMachine:
         op = body["op"]
         if op == RENEW_MANY:
             renewed = self._tables.swarm.renew(body.get("peers"), self.time_ms)
-            self._fleet.renew(body["peers"], self.time_ms)
+            if self._fleet.agents:
+                self._fleet.renew(body["peers"], self.time_ms)
             return renewed
         if op == OpenSession.op:
             secret_hash, by = body.get("secret_hash", b""), body.get("by")
@@ -311,6 +318,7 @@ class TrackerMachine:
             machine._registry.backed_up.note(index)
         if not machine._tables.sweep.always_trims:  # a restore must drop no version
             machine._tables.sweep.begin(machine.time_ms)
+        machine._fleet_work.rest(machine.time_ms)
         return machine
 
     # -- reads ------------------------------------------------------------------------------------
@@ -369,7 +377,8 @@ class TrackerMachine:
         """Whether ``actor`` may have the pieces of ``content``: it sees one of its names, or all
         names there are. A content that lost its last name may have been in a closed namespace."""
         sees = self.namespaces.view(actor)
-        if sees is not None and (hashed := self._tables.bound_names.hashed_name_of(content)):
+        bound = self._tables.bound_names
+        if sees is not None and bound.names and (hashed := bound.hashed_name_of(content)):
             return sees(hashed)  # anybody can compute this id, and give it another name
         if sees is None or self._registry.is_seen(content, sees):
             return True
@@ -378,7 +387,7 @@ class TrackerMachine:
         if former := self._registry.former_name(content):  # a download may outlast its version
             return sees(former)
         # A reader chooses the id of a draft, so it must not open a published content.
-        is_draft = any(map(sees, self._tables.bound_names.names_of(content)))
+        is_draft = any(map(sees, bound.names_of(content)))
         return is_draft and not self._registry.is_hidden(content, sees)
 
     def tracker_keys(self) -> list[str]:
@@ -427,13 +436,14 @@ class TrackerMachine:
         """Yield the peer and the time of the last renewal of each lease that ends in this period.
         An agent comes twice if it is in a swarm."""
         peers = self._tables.swarm.ending(after_ms, until_ms)
-        for _, peer, renewed_ms in merge(peers, self._fleet.leases_ending(after_ms, until_ms)):
+        agents = self._fleet.leases_ending(after_ms, until_ms) if self._fleet.agents else ()
+        for _, peer, renewed_ms in merge(peers, agents):
             yield peer, renewed_ms
 
     @property
     def agents(self) -> int:
         """The number of agents, with those that have gone."""
-        return self._fleet.agents
+        return len(self._fleet.agents)
 
     def drops_mark(self) -> bytes:
         """Return a mark that changes when retention drops a version, or a backup lets one go."""
@@ -561,3 +571,5 @@ class TrackerMachine:
             raise Damaged(
                 f"snapshot has state hash {body['state_hash']}, its content has {self.state_hash}"
             )
+        else:
+            self._fleet_work.rest(self.time_ms)

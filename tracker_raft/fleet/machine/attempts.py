@@ -5,7 +5,7 @@ This module stores them. :mod:`~machine.pushes` has the rules.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from enum import IntEnum
 from operator import itemgetter
 from typing import Final, NamedTuple
@@ -133,16 +133,11 @@ class Attempts:
         self._digest = digest
         self._rows: SortedDict[AttemptKey, Attempt] = SortedDict()
         self._by_name: dict[str, dict[bytes, Attempt]] = {}
+        self.names: Collection[str] = self._by_name
         self._running: dict[bytes, dict[str, None]] = {}
         """The names under which each content is being pushed."""
         self.bases: dict[bytes, set[AttemptKey]] = {}
         """The running pushes that build on each content. Callers only read it."""
-
-    def __bool__(self) -> bool:
-        return bool(self._by_name)
-
-    def __contains__(self, name: str) -> bool:
-        return name in self._by_name
 
     def get(self, name: str, content: bytes) -> Attempt | None:
         return self._by_name.get(name, {}).get(content)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Sequence, Sized
 
 from tracker_raft.fleet.machine.placements import PlacementTable
 from tracker_raft.fleet.machine.pushes import PushTable
@@ -19,14 +19,10 @@ class FleetTables:
         self._rollouts = placements.rollouts.current
         self._pushes = pushes
         self.written_by = self._rollouts.written_by  # every write calls it
-
-    @property
-    def agents(self) -> int:
-        return self._placements.progress.agents
-
-    @property
-    def placed(self) -> int:
-        return len(self._rollouts.all)
+        self.agents: Sized = placements.agent_rows
+        self.placed: Sized = self._rollouts.all
+        self.followers: Sequence[Sized] = placements.followers
+        self.by_name: Sequence[Sized] = pushes.by_name
 
     @property
     def has_news(self) -> bool:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sized
 from operator import itemgetter
 from typing import Any, Final, NamedTuple
 
@@ -45,6 +45,7 @@ class Jobs:
         self._digest = digest
         self._rows: SortedDict[JobKey, Job] = SortedDict()
         self._by_age: SortedList[tuple[int, str, bytes]] = SortedList()
+        self.rows: Sized = self._rows
 
     def begin(self, wanted: BeginJob, now_ms: int) -> dict[str, Any]:
         found = self._rows.get((wanted.name, wanted.job))

@@ -20,6 +20,7 @@ from tracker_raft.protocol.fields import check_name
 class Overdue:
     def __init__(self, digest: Digest) -> None:
         self._rows = KeyedRows[int]("overdue", digest)
+        self.rows = self._rows.rows
         self.to_review: dict[str, set[bytes]] = {}
         """The names in which a reason may have ended during this entry. Each has the contents
         whose last copy has given way at cluster version 9."""

@@ -144,7 +144,6 @@ class PlacementTable(TimedPart):
             wake_placed=self._wake_placed,
         )
         self._agents.on_forgotten = self._forgotten
-        changes.named = self.names_changed
         self.progress = AgentProgress(
             self._agents, swarm, self.copies.holders, self.copies.failures
         )
@@ -167,6 +166,10 @@ class PlacementTable(TimedPart):
         self._moved: dict[PlacementKey, None] = {}
         """The placements that now name another version, and whose agents are not yet marked as
         affected."""
+        self.agent_rows = self._agents.all
+        self.followers = self._rows, self.copies.demands.all, pushed.overdue.to_review
+        """Without a row in one of these, only time and the fleet's operations cause work here."""
+        changes.named, changes.followers = self.names_changed, self.followers
 
     # -- agents -----------------------------------------------------------------------------------
 

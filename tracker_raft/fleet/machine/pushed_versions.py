@@ -7,7 +7,7 @@ overdue versions and the retreats in step with each change of a name.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Sequence, Sized
 
 from tracker_raft.fleet.machine import lineage
 from tracker_raft.fleet.machine.attempts import Attempts
@@ -36,6 +36,7 @@ class PushedVersions(StatePart):
         snapshot."""
         self.overdue = Overdue(digest)
         self.retreats = Retreats(digest)
+        self.rows: list[Sized] = [self.attempts.bases, self.overdue.rows, self.retreats.rows]
         self._features = features
 
     def tables(self) -> tuple[Table, ...]:
@@ -89,8 +90,9 @@ class PushedVersions(StatePart):
     def drop_overdue(self, registry: Registry, place: Place) -> int:
         """Drop the overdue versions whose reasons have ended in this entry, each as a change from
         ``place`` on. Return how many went."""
-        due, self.overdue.to_review, count = self.overdue.to_review, {}, 0
-        for name, evicted in sorted(due.items()):
+        due, count = sorted(self.overdue.to_review.items()), 0
+        self.overdue.to_review.clear()
+        for name, evicted in due:
             self.overdue.put(name, overdue := self.overdue_versions(registry, name))
             kept, going = registry.versions_of(name), registry.may_go(name, Pressure.RETENTION)
             if gave_way := {one.version for one in kept if one.content in evicted}:

@@ -19,7 +19,7 @@ Rules
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Sequence, Sized
 from dataclasses import replace
 from itertools import repeat
 from typing import Any, Final, NamedTuple
@@ -444,6 +444,11 @@ class PushTable(TimedPart):
         for name in self._registry.names_of(attempt.base, BASE_NAMES_MAX) if attempt.base else ():
             self._pushed.overdue.review(name)
 
+    @property
+    def by_name(self) -> tuple[Sized, ...]:
+        """The rows that :meth:`forget` may drop."""
+        return self.jobs.rows, self._attempts.names
+
     def forget(self, name: str) -> None:
         """Forget the ended pushes of a removed name, whose version numbers begin again. Pushes with
         a lease go on."""
@@ -453,7 +458,7 @@ class PushTable(TimedPart):
                 self._attempts.drop(name, one.content)
 
     def expire(self, now_ms: int) -> None:
-        if not (attempts := self._attempts):
+        if not (attempts := self._attempts).names:
             return
         for until_ms, name, content in attempts.leases[:ENDED_MAX]:
             if until_ms <= now_ms and (attempt := attempts.get(name, content)) is not None:

@@ -52,6 +52,7 @@ class Retreat(NamedTuple):
 class Retreats:
     def __init__(self, digest: Digest) -> None:
         self._rows = KeyedRows[bytes]("retreats", digest)
+        self.rows = self._rows.rows
 
     def of(self, name: str) -> Retreat:
         return _unpack(packed) if (packed := self._rows.get(name)) else Retreat()

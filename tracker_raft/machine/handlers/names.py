@@ -24,14 +24,15 @@ def publish(op: ops.Publish, tables: Tables, call: Call) -> Reply:
     if op.gives_up:
         tables.fleet.require_unfinished(op.name, op.gives_up)
     published = tables.registry.publish(op, op.signature, call.actor)
-    tables.bound_names.forget(op.name)
+    if tables.bound_names.names:
+        tables.bound_names.forget(op.name)
     return published
 
 
 @handler
 def publish_many(op: ops.PublishMany, tables: Tables, call: Call) -> Reply:
     published = tables.registry.publish_many(op, call.actor)
-    if tables.bound_names:
+    if tables.bound_names.names:
         for name in op.names:
             tables.bound_names.forget(name)
     return published
@@ -40,7 +41,7 @@ def publish_many(op: ops.PublishMany, tables: Tables, call: Call) -> Reply:
 @handler
 def remove(op: ops.Remove, tables: Tables, call: Call) -> Reply:
     removed = tables.registry.remove(op)
-    if tables.registry.is_new(name := ops.split_reference(op.name)[0]):
+    if any(tables.fleet.by_name) and tables.registry.is_new(name := op.name.partition("@")[0]):
         tables.fleet.name_removed(name)
     return removed
 
@@ -161,7 +162,7 @@ def _record(reference: str, tables: Tables, call: Call) -> ops.FileRecord:
     try:
         return tables.registry.by_name_or_staged(reference)
     except NotFound:
-        if reference in tables.bound_names:
+        if reference in tables.bound_names.names:
             raise NotFound(
                 f"{reference!r} is bound to an origin and not published yet; 'p2p-cluster get' "
                 f"reads it there"

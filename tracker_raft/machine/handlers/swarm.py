@@ -55,13 +55,14 @@ def peers(op: ops.Peers, tables: Tables, call: Call) -> Reply:
 
 def _is_hidden(tables: Tables, content: bytes, sees: View) -> bool:
     """Return whether ``content`` has names, and the caller may see none of them."""
-    if hashed := tables.bound_names.hashed_name_of(content):
+    bound = tables.bound_names
+    if bound.names and (hashed := bound.hashed_name_of(content)):
         return not sees(hashed)
     if tables.registry.staged_with(content):
         return not (
             tables.registry.staged_with(content, sees) or tables.registry.is_seen(content, sees)
         )
-    drafts = tables.bound_names.names_of(content)
+    drafts = bound.names_of(content) if bound.names else ()
     if drafts and not tables.registry.names_of(content, 1):
         return not any(map(sees, drafts))
     return tables.registry.is_hidden(content, sees)

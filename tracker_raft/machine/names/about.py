@@ -37,6 +37,11 @@ def meta_in(about: About) -> str:
     return about[2] if len(about) > 2 else ""
 
 
+def has_lineage(about: About) -> bool:
+    """Whether a version has a parent or a descent."""
+    return len(about) > 3
+
+
 def parent_in(about: About) -> int:
     """Return the number of the parent, or 0."""
     return about[3] if len(about) > 3 else 0

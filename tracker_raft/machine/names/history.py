@@ -23,7 +23,7 @@ with the longest name and metadata 2.5 KB: 41 MB for all.
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence, Sized
 from operator import itemgetter
 from typing import Any, Final
 
@@ -83,8 +83,10 @@ class ChangeHistory(StatePart):
         self.horizon: Place = (0, 0)
         """The log position from which all changes are still kept."""
         self._features = features
-        self.named: Callable[[Iterable[str]], None] | None = None
+        self.named: Callable[[Iterable[str]], None] = lambda names: None
         """A callback that receives the names that each change affects."""
+        self.followers: Sequence[Sized] = ()
+        """The tables for which :attr:`named` is called. While they are empty, it is not."""
         self._kept_max = limits.changes_kept_max
         self._digest = digest
         self._bound: list[Bound] = []
@@ -115,7 +117,7 @@ class ChangeHistory(StatePart):
         """
         self._bound_at = self.place[0]
         self._bound += zip(positions, names, packed, strict=True)
-        if self.named is not None:
+        if any(self.followers):
             self.named(names)
 
     def note(self, name: str, before: Sequence[Version], after: Sequence[Version]) -> None:
@@ -131,7 +133,7 @@ class ChangeHistory(StatePart):
         elif after:
             left = {one.version: None for one in after}
             if not (gone := [one for one in before if one.version not in left]):
-                if self.named is not None:  # an older version was added, which no watch reports
+                if any(self.followers):  # an older version was added, which no watch reports
                     self.named((name,))
                 return
             kind, version = VERSION_REMOVED, gone[0]
@@ -162,7 +164,7 @@ class ChangeHistory(StatePart):
         version)."""
         self._end_run()
         self._store((*self.place, name, self._packed(what, version, tag, others)), 1)
-        if self.named is not None:
+        if any(self.followers):
             self.named((name,))
 
     def _packed(

@@ -39,7 +39,7 @@ from tracker_raft.machine.access.accounts import Account, AccountTable
 from tracker_raft.machine.access.namespaces import View
 from tracker_raft.machine.legacy import retention7
 from tracker_raft.machine.names import record as naming
-from tracker_raft.machine.names.about import About, about_of
+from tracker_raft.machine.names.about import About, about_of, has_lineage
 from tracker_raft.machine.names.about import to_wire as about_to_wire
 from tracker_raft.machine.names.backed_up import BackedUp
 from tracker_raft.machine.names.checks import check_files
@@ -142,8 +142,8 @@ class Registry(StatePart):
         self._settings = settings
         self._unseeded = unseeded
         self.accounts = accounts
-        self._staged = staged
-        self._rules = rules
+        self._staged, self._pushed_names = staged, staged.names
+        self._rules, self._rule_rows = rules, rules.rows
         self._files: WideDict[str, bytes] = WideDict()
         self._count = 0
         self._names = NameIndex()
@@ -165,7 +165,7 @@ class Registry(StatePart):
         file = naming.fields_of(wanted, signature, self.about(actor, naming.meta_of(wanted)))
         if wanted.name not in self._files:
             self.accounts.require(account, 1, wanted.size)
-            if wanted.name not in self._staged:
+            if wanted.name not in self._pushed_names:
                 return self._bind(file, signature, account)
             naming.require_next(wanted.name, signature, self._reserved(wanted.name))
             self._require_name(wanted.name)
@@ -215,13 +215,17 @@ class Registry(StatePart):
 
     def uses(self, name: str) -> Uses:
         """Return the versions of ``name`` that pushes and rollouts use."""
-        return self._rules.uses(name, self.history(name))
+        return self._rules.uses(name, self.history(name)) if any(self._rule_rows) else ()
+
+    def _has_rules(self, versions: Sequence[Version]) -> bool:
+        """Whether the rules of pushes and rollouts can concern a change of these versions."""
+        return any(self._rule_rows) or any(has_lineage(one.about) for one in versions)
 
     def may_go(self, name: str, pressure: Pressure, newest: int | None = None) -> set[int]:
         """Return the versions of ``name`` that have no reason to stay under ``pressure``."""
         history = self.history(name)
         newest = self.versions_kept(history) if newest is None else newest
-        reasons = version_reasons(history, newest, self._rules.uses(name, history))
+        reasons = version_reasons(history, newest, self.uses(name))
         return {version for version, why in reasons.items() if not standing(why, pressure)}
 
     def outdated(self, name: str) -> set[int]:
@@ -233,8 +237,8 @@ class Registry(StatePart):
 
     def note_retention(self, name: str) -> None:
         """Record that the retention of ``name`` has been applied."""
-        if self._features.reasons:
-            self._rules.retention_applied(name, self.outdated(name))
+        if self._features.reasons and ((outdated := self.outdated(name)) or any(self._rule_rows)):
+            self._rules.retention_applied(name, outdated)
 
     def surplus(self, name: str) -> list[Version]:
         """Return the versions of ``name`` that its retention does not keep."""
@@ -381,14 +385,14 @@ class Registry(StatePart):
         a name exists or is being pushed, or that the limit is reached."""
         if len(names) > self._limits.files_max - self._count:
             return None
-        if self._staged and any(name in self._staged for name in names):
+        if self._pushed_names and any(name in self._pushed_names for name in names):
             return None
         homes = self._files.homes(names)
         return None if any_in(homes, names) else homes
 
     def is_free(self, name: str) -> bool:
         """Whether ``name`` is new, has no push, and the limit is not reached."""
-        is_new = name not in self._files and name not in self._staged
+        is_new = name not in self._files and name not in self._pushed_names
         return is_new and self._count < self._limits.files_max
 
     def is_new(self, name: str) -> bool:
@@ -571,8 +575,11 @@ class Registry(StatePart):
         naming.require_signed(f"{name}@{tag}", wanted.pointer, record.version, after_ms)
         tags = tuple(sorted({**dict(history.tags), tag: record.version}.items()))
         left = history._replace(tags=tags).with_pointers({tag: wanted.pointer})
-        kept = self._rules.tag_moved(history, wanted, record.version, by_push)
-        self.store(name, left._replace(kept=kept))
+        if wanted.pointers or self._has_rules(history.kept):
+            left = left._replace(
+                kept=self._rules.tag_moved(history, wanted, record.version, by_push)
+            )
+        self.store(name, left)
         self._note_move(f"{name}@{tag}", history.find(before))
         self._changes.tagged(TAGGED, history.kept[-1].version, record, tag)
         return {"file": replace(record, tags=tags).to_wire(), "before": before, "changed": True}
@@ -616,7 +623,7 @@ class Registry(StatePart):
         versions. ``pointer`` is the signed statement of which version is now the newest. ``drops``
         says that retention is the cause."""
         before = history.kept
-        kept = self._rules.replaced(name, before, after)
+        kept = self._rules.replaced(name, before, after) if self._has_rules(after) else after
         if after:
             numbers = {record.version: None for record in after}
             tags = tuple(pair for pair in history.tags if pair[1] in numbers)
@@ -673,13 +680,14 @@ class Registry(StatePart):
         try:
             return self.by_name(text)
         except NotFound:
-            if (staged := self._staged.running(*split_reference(text))) is None:
+            staged = self._staged.running(*split_reference(text)) if self._pushed_names else None
+            if staged is None:
                 raise
             return staged.record()
 
     def is_staged(self, text: str) -> bool:
         """Whether ``name@vN`` is staged, and not published."""
-        if not self._staged:
+        if not self._pushed_names:
             return False
         name, wanted = split_reference(text)
         if not isinstance(wanted, int) or self._staged.running(name, wanted) is None:
@@ -688,6 +696,8 @@ class Registry(StatePart):
 
     def staged_with(self, content: bytes, sees: View | None = None) -> list[FileRecord]:
         """Return the staged versions with ``content`` whose names the caller may see."""
+        if not self._pushed_names:
+            return []
         found = (one.record() for one in self._staged.running_with(content))
         return [one for one in found if sees is None or sees(one.name)]
 
@@ -800,7 +810,8 @@ class Registry(StatePart):
     def _reserved(self, name: str) -> VersionHistory:
         """Return the history of ``name``, counting the version numbers that pushes have reserved as
         used."""
-        history, highest = self.history(name), self._staged.highest(name)
+        history = self.history(name)
+        highest = self._staged.highest(name) if name in self._pushed_names else 0
         return history._replace(highest=highest) if highest > history.highest else history
 
     def history(self, name: str) -> VersionHistory:

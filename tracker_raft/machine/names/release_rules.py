@@ -6,7 +6,7 @@ no version is staged or in use, and all versions are stored as they are.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence, Sized
 from typing import Protocol
 
 from tracker_raft.machine.names.record import Version, VersionHistory
@@ -24,11 +24,8 @@ class StagedVersion(Protocol):
 class StagedVersions(Protocol):
     """The names and the version numbers that pushes have reserved."""
 
-    def __bool__(self) -> bool:
-        """Whether any name is reserved."""
-
-    def __contains__(self, name: str) -> bool:
-        """Whether a push of ``name`` runs, or is remembered."""
+    names: Collection[str]
+    """The names of which a push runs, or is remembered. Without any, the methods find nothing."""
 
     def highest(self, name: str) -> int:
         """Return the highest version number that a push of ``name`` has reserved, or 0."""
@@ -43,6 +40,11 @@ class StagedVersions(Protocol):
 class ReleaseRules(Protocol):
     """Keeps versions from retention, and records which version descends from which. The registry
     calls it after all its checks, and no method raises."""
+
+    @property
+    def rows(self) -> Sequence[Sized]:
+        """The tables behind these rules. While they are empty, the rules change only versions that
+        have a lineage, and note only signed pointers and outdated versions."""
 
     def uses(self, name: str, history: VersionHistory) -> Uses:
         """Return the versions of ``name`` that are in use, each with a reason to stay."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sized
 from typing import Any, Generic, TypeVar
 
 from sortedcontainers import SortedDict
@@ -22,6 +22,8 @@ class KeyedRows(Generic[V]):
         self._kind = kind
         self._digest = digest
         self._values: SortedDict[Row, V] = SortedDict()
+        self.rows: Sized = self._values
+        """The rows, to ask without a call whether there are any."""
 
     def __len__(self) -> int:
         return len(self._values)

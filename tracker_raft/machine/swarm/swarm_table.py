@@ -23,7 +23,7 @@ a dict on its lease.
 from __future__ import annotations
 
 import heapq
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sized
 from dataclasses import field
 from itertools import islice
 from operator import itemgetter
@@ -104,6 +104,8 @@ class SwarmTable(TimedPart):
         self.on_seeder: Callable[[str, bytes], None] | None = None
         """A callback that receives a peer and a content when the peer begins or ceases to serve the
         whole content."""
+        self.followers: Sized = ()
+        """The rows for which :attr:`on_seeder` is called. Without any, it is not."""
         self._may_end = ENDED_MAX
         """The number of leases and memberships that the current entry may still end."""
         self._limits = limits
@@ -211,7 +213,8 @@ class SwarmTable(TimedPart):
     def expire(self, now_ms: int) -> None:
         """End expired leases, up to the limit. Called at the start of each entry."""
         self._may_end = ENDED_MAX
-        self._end_over(now_ms)
+        if self._leases:
+            self._end_over(now_ms)
 
     def _end_over(self, now_ms: int) -> None:
         """End expired leases in the order of (expires_ms, peer)."""
@@ -276,7 +279,7 @@ class SwarmTable(TimedPart):
         self._digest.add("member", lease.peer, content, complete)
         if not complete:
             self._zones.began(lease.zone, lease.peer, content)
-        elif self.on_seeder:
+        elif self.followers and self.on_seeder:
             self.on_seeder(lease.peer, content)
 
     def _remove(self, lease: Lease, content: bytes) -> None:
@@ -289,7 +292,7 @@ class SwarmTable(TimedPart):
             del self._sizes[content]
         if not complete:
             self._zones.ended(lease.zone, lease.peer, content)
-        elif self.on_seeder:
+        elif self.followers and self.on_seeder:
             self.on_seeder(lease.peer, content)
 
     def _promote(self, lease: Lease, content: bytes) -> None:
@@ -418,7 +421,7 @@ class SwarmTable(TimedPart):
             yield expires_ms, peer, expires_ms - self._leases[peer].ttl_ms
 
     def next_expiry_ms(self, time_ms: int) -> int | None:
-        return self._expiries[0][0] if self._expiries else None
+        return self._expiries[0][0] if self._leases else None
 
     # -- snapshot ---------------------------------------------------------------------------------
 

@@ -19,7 +19,7 @@ from __future__ import annotations
 
 import heapq
 import string
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from operator import itemgetter
 from typing import Any, Final, NamedTuple
 
@@ -180,6 +180,7 @@ class OriginTable(StatePart):
         self._limits = limits
         self._digest = digest
         self._bound: dict[str, _Bound] = {}
+        self.names: Collection[str] = self._bound
         self._used: list[tuple[int, str]] = []
         """A heap with (used_ms, name) of each origin with a draft, and outdated pairs."""
         self._drafts: dict[bytes, dict[str, None]] = {}

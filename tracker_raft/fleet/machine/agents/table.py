@@ -13,7 +13,7 @@ Rules
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Set
+from collections.abc import Callable, Iterable, Iterator, Set, Sized
 from functools import cached_property
 from operator import itemgetter
 from typing import Any, Final, NamedTuple
@@ -171,6 +171,7 @@ class AgentTable:
         self._limits = limits
         self._digest = digest
         self._agents: SortedDict[str, AgentRow] = SortedDict()
+        self.all: Sized = self._agents
         self._per_key: dict[str, int] = {}
         """Number of agents of each key."""
         self._per_zone: dict[str, int] = {}

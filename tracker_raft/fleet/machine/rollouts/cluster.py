@@ -83,6 +83,7 @@ class Rollouts:
         )
         copies.servers, copies.eviction8.rollouts_of = self.current, self.current.of_name
         pushed.used_by_rollouts = self.uses
+        pushed.rows.append(self.current.all)
 
     @property
     def table(self) -> TurnTable | RolloutTable:

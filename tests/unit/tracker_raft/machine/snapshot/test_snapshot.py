@@ -252,6 +252,6 @@ def test_every_part_of_the_state_is_in_the_snapshot_once():
     """Broken: a new table is lost at a restart, or takes the blocks of another."""
     tables = TrackerMachine()._tables
     made = {id(part) for part in vars(tables).values() if isinstance(part, StatePart)}
-    assert sorted(made) == sorted(map(id, tables.parts))
+    assert sorted(made) == sorted(map(id, (*tables.parts, *tables.fleet_work.parts)))
     rows = [table for part in tables.parts for table in part.tables()]
     assert len({table.kind for table in rows}) == len({table.item for table in rows}) == len(rows)

@@ -1,0 +1,137 @@
+"""Counts the functions that applying a write enters."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+
+import pytest
+from audited_machine import Audited
+from fleet.placement_driver import BOSS, LEASE_MS, place, report, unplace
+from machine_driver import content, join, publish, publish_many
+
+import tracker_raft
+from tracker_raft.machine import TrackerMachine
+from tracker_raft.protocol import commands as ops
+from tracker_raft.versions import NEWEST
+
+PACKAGE = Path(tracker_raft.__file__).parent
+DAY_MS = 86_400_000
+
+
+def entered(run: Callable[[], object]) -> list[tuple[str, ...]]:
+    """The path of the module of each of our functions that ``run`` calls."""
+    files: list[str] = []
+    before = sys.getprofile()
+    sys.setprofile(
+        lambda frame, event, _: event == "call" and files.append(frame.f_code.co_filename)
+    )
+    try:
+        run()
+    finally:
+        sys.setprofile(before)
+    paths = map(Path, files)
+    return [path.relative_to(PACKAGE).parts for path in paths if path.is_relative_to(PACKAGE)]
+
+
+def outside_the_core(run: Callable[[], object]) -> set[tuple[str, ...]]:
+    return {parts for parts in entered(run) if parts[0] in ("fleet", "origins")}
+
+
+def cluster() -> Audited:
+    driver = Audited(BOSS)
+    driver.entry((0, 0, 0, {"op": "raise_version", "version": NEWEST}))
+    driver.ok(publish("model", "weights"))
+    driver.machine.on_assignments(lambda: None)
+    return driver
+
+
+def wait(driver: Audited, duration_ms: int) -> None:
+    driver.tick(driver.machine.time_ms + duration_ms)
+
+
+def write_everything(driver: Audited) -> None:
+    machine = driver.machine
+    driver.become(BOSS)
+    for names in ("a", "bc"):
+        assert all("ok" in one for one in driver.entry(*map(driver.row, names)).replies)
+    driver.ok(ops.SetRetention(2, 1_000, 2_000).to_wire())
+    for label in "123":
+        driver.ok(publish("a", label, replace=True))
+    for version in (4, 3):
+        driver.ok(ops.Tag("a", "stable", version).to_wire())
+    driver.ok(ops.Untag("a", "stable").to_wire())
+    driver.ok(publish_many(*((name, content(name), 1, 9, 16384, "", "", False) for name in "de")))
+    driver.ok(join("p", "3", complete=True))
+    driver.ok({"op": "renew", "peers": ["p"]})
+    for name in ("a@v3", "b"):
+        driver.ok({"op": "remove", "name": name})
+    machine.query(ops.Lookup("a"))
+    for _ in range(5):  # the lease ends, and the sweep removes the names
+        wait(driver, 1_000)
+        machine.is_due(machine.time_ms + 20)
+    assert not machine.counts()["files"]
+    assert machine.agents == 0
+    assert not [*machine.leases_ending(0, DAY_MS)]
+    machine.work_of("report_copies", 100)
+    driver.ok(ops.CloseSession(driver.session).to_wire())
+
+
+def nothing(driver: Audited) -> None:
+    pass
+
+
+def a_placement(driver: Audited) -> None:
+    driver.ok(place("model", at_once=1))
+    driver.ok(unplace("model"))
+
+
+def a_placement_that_expires(driver: Audited) -> None:
+    driver.ok(place("model", ttl_ms=1_000))
+    wait(driver, 1_000)
+
+
+def an_agent(driver: Audited) -> None:
+    driver.ok(ops.RegisterAgent("agent", "host", lease_ms=LEASE_MS).to_wire())
+    for _ in range(2):
+        wait(driver, 30 * DAY_MS)
+
+
+def a_push(driver: Audited) -> None:
+    driver.ok(ops.RegisterAgent("agent", "host", lease_ms=LEASE_MS).to_wire())
+    driver.ok(ops.Stage("pushed", content("new"), 1, 10, 100, 524_288, copies=1).to_wire())
+    for _ in range(3):
+        wait(driver, 30 * DAY_MS)
+
+
+def an_origin(driver: Audited) -> None:
+    driver.ok(ops.BindOrigin("bound", "https://example.org/file").to_wire())
+    driver.ok(publish("bound", "file"))
+
+
+@pytest.mark.parametrize("restarts", [False, True], ids=["running", "restarted"])
+@pytest.mark.parametrize(
+    "past", [nothing, a_placement, a_placement_that_expires, an_agent, a_push, an_origin]
+)
+def test_the_core_enters_no_other_part_whose_tables_are_empty(
+    past: Callable[[Audited], None], restarts: bool
+) -> None:
+    driver = cluster()
+    past(driver)
+    if restarts:
+        driver.machine = TrackerMachine.restore(driver.machine.snapshot())
+    assert outside_the_core(partial(write_everything, driver)) == set()
+
+
+def test_agents_cost_a_write_nothing_while_nothing_is_placed_and_their_leases_still_end() -> None:
+    driver = cluster()
+    driver.ok(report("agent"))
+    assert outside_the_core(lambda: driver.entry(driver.row("a"), at_ms=LEASE_MS - 1)) == set()
+    driver.ok({"op": "renew", "peers": ["agent"]})
+    ends_ms = 2 * LEASE_MS - 1
+    assert [driver.machine.is_due(at_ms) for at_ms in (ends_ms - 1, ends_ms)] == [False, True]
+    for at_ms in (ends_ms - 1, ends_ms):
+        driver.entry(driver.row(f"at{at_ms}"), at_ms=at_ms)
+        assert (driver.machine.placements.progress.live("agent") is None) == (at_ms == ends_ms)
