@@ -6,6 +6,8 @@ Each prints a short table and keeps its whole result in ``bench/results/NAME-<ti
 from __future__ import annotations
 
 import os
+import signal
+from typing import NoReturn
 
 import click
 
@@ -40,11 +42,22 @@ from peer.files.hash_cache import ENVIRONMENT
 from tracker_raft.cli.common import Guarded
 
 
+def _interrupt(number: int, frame: object) -> NoReturn:
+    """End as after Ctrl-C, so that a benchmark ends its processes and removes its files. A further
+    SIGTERM must not cut that short: a child of ``report`` may get one from it, and one with its
+    process group."""
+    signal.signal(signal.SIGTERM, lambda *_: None)  # children would inherit SIG_IGN
+    raise KeyboardInterrupt
+
+
 @click.group(cls=Guarded, invoke_without_command=True)
 @click.pass_context
 def main(context: click.Context) -> None:
     """Measure, each figure beside a rival's or a limit's in the same run."""
     os.environ[ENVIRONMENT] = "off"  # the files shared here are gone when it ends
+    signal.signal(signal.SIGTERM, _interrupt)
+    if signal.getsignal(signal.SIGINT) is signal.default_int_handler:
+        signal.signal(signal.SIGINT, _interrupt)
     if context.invoked_subcommand is None:
         for name, command in sorted(main.commands.items()):
             click.echo(f"{name:11}  {command.get_short_help_str(limit=80)}")

@@ -44,6 +44,16 @@ def own_cpu_s(pid: int) -> float:
     return time.clock_gettime(~pid << 3 | 2)
 
 
+def wake_ups(pid: int) -> int:
+    """Return how often the living threads of a process have gone to sleep. ``/proc/PID/status``
+    counts only the main thread."""
+    count = 0
+    for status in Path(f"/proc/{pid}/task").glob("*/status"):
+        with suppress(FileNotFoundError, ProcessLookupError):  # the thread has ended
+            count += int(status.read_text().partition("\nvoluntary_ctxt_switches:")[2].split()[0])
+    return count
+
+
 def _of_process(pid: int) -> Usage:
     process = psutil.Process(pid)
     times, counts = process.cpu_times(), process.io_counters()

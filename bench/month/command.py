@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import shutil
-import signal
 import tempfile
 import time
 from contextlib import closing
@@ -54,7 +53,6 @@ def month(seed: int, days: int, as_json: bool, out: Path) -> None:
     """
     if missing := " ".join(one for one in ("gunicorn", "uvicorn") if not find_spec(one)):
         raise click.ClickException(f"a server is missing; run 'pip install {missing}'")
-    signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that the fleet ends too
     result = harness.Result("month", {"seed": seed, "days": days, "network": own_network()})
     top = Path(tempfile.mkdtemp(prefix="month-"))
     click.echo(f"logs in {top}", err=True)

@@ -27,8 +27,16 @@ class _Outcome:
             *map(str, (*arguments, "--out", folder)),
             "--json",
         ]
-        done = subprocess.run(command, cwd=ROOT, stdout=subprocess.PIPE, check=True)
-        result = json.loads(done.stdout)
+        with subprocess.Popen(command, cwd=ROOT, stdout=subprocess.PIPE) as process:
+            try:
+                said, _ = process.communicate()
+            except BaseException:
+                process.terminate()  # SIGKILL would leave its own children and files behind
+                process.communicate()
+                raise
+        if process.returncode:
+            raise subprocess.CalledProcessError(process.returncode, command)
+        result = json.loads(said)
         self._samples: list[dict[str, Any]] = result["samples"]
         self.figures: dict[str, Any] = result["figures"]
         self.settings: dict[str, Any] = result["settings"]
@@ -37,13 +45,8 @@ class _Outcome:
         return [one["values"][key] for one in self._samples if one["contender"] == contender]
 
 
-def _require_etcd() -> None:
-    if etcd.version() is None:
-        raise FileNotFoundError("etcd is not installed (Debian: etcd-server)")
-
-
 def failed_leader(folder: Path, scale: Scale) -> Iterator[Figure]:
-    _require_etcd()
+    etcd.require()
     faults = 3 * scale.rounds
     settings = failover.Settings(faults, faults, idle_s=0, load_s=0, logs=None)
     found = Result("failover", {})
@@ -61,7 +64,7 @@ def failed_leader(folder: Path, scale: Scale) -> Iterator[Figure]:
 
 
 def hanging_disk(folder: Path, scale: Scale) -> Iterator[Figure]:
-    _require_etcd()
+    etcd.require()
     faults, pair = 3 * scale.rounds, [failover.SECURE, failover.ETCD]
     found = Result("failover", {})
     failover.run_kind("disk", pair, failover.Settings(faults, faults, 0, 0, None), found)
@@ -73,7 +76,7 @@ def hanging_disk(folder: Path, scale: Scale) -> Iterator[Figure]:
 
 
 def writes(folder: Path, scale: Scale) -> Iterator[Figure]:
-    _require_etcd()
+    etcd.require()
     shapes = "--clients", 1, "--clients", 256, "--batch", 0, "--without", "stock"
     found = _Outcome(folder, "publish", *shapes, "--runs", scale.rounds)
     both = publish.SECURE, publish.ETCD

@@ -30,7 +30,7 @@ GROUPS = {
     "New versions": ("step", "deltas", "data-set"),
     "Edits in a shared folder": ("edit", "edit-100000", "edit-large", "edit-update"),
     "Mirrors": ("mirror", "image-fleet", "image-requests", "image-alone", "image-memory"),
-    "Trackers": ("failed-leader", "hanging-disk", "writes"),
+    "Trackers": ("failed-leader", "hanging-disk", "writes", "idle"),
 }
 """The headings of the page, and the cases under each."""
 OTHERS = "Other cases"

@@ -34,6 +34,11 @@ def version() -> str | None:
     return run.stdout.partition("\n")[0].strip() or None
 
 
+def require() -> None:
+    if version() is None:
+        raise FileNotFoundError("etcd is not installed (Debian: etcd-server)")
+
+
 def ask(place: Place, path: str, body: dict[str, Any], timeout_s: float) -> dict[str, Any]:
     """One call of the gateway on a connection of its own. OSError when it did not answer well."""
     with closing(http.client.HTTPConnection(*place, timeout=timeout_s)) as connection:

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import os
+import threading
 from pathlib import Path
 
 import pytest
 from needs import needs_namespaces
 
 from bench.harness.hosts import bare_hosts
-from bench.harness.meters import Meter
+from bench.harness.meters import Meter, wake_ups
 
 pytestmark = [pytest.mark.full, needs_namespaces]
 READ = "head -c 5000000 /dev/zero >/dev/null"
@@ -25,3 +27,18 @@ def test_it_counts_commands_and_children_once_and_no_other_host(tmp_path: Path) 
         assert 10e6 < usage.read < 11e6 and usage.cpu_s > 0
         with pytest.raises(RuntimeError, match="its words"):
             meter.run(own, "sh", "-c", "echo its 'words'; exit 1")
+
+
+def test_it_counts_the_wake_ups_of_every_thread() -> None:
+    counts, never = [], threading.Event()
+
+    def doze() -> None:
+        counts.append(wake_ups(os.getpid()))
+        for _ in range(100):
+            never.wait(0.001)
+        counts.append(wake_ups(os.getpid()))
+
+    thread = threading.Thread(target=doze)
+    thread.start()
+    thread.join()
+    assert counts[1] - counts[0] >= 50

@@ -10,21 +10,26 @@ import os
 import random
 import shlex
 import shutil
+import subprocess
+import sys
 from importlib.util import find_spec
 from pathlib import Path
 
+import psutil
 import pytest
 from needs import needs_namespaces
 from processes import python
 
 from bench.data.delta_models import Tensor, save
 from bench.harness import containers
+from bench.harness.waiting import wait_until
 from bench.report.costs import py_spy
 from bench.year.calendar import library
 
 ROOT = Path(__file__).resolve().parent.parent.parent
 LIMIT_S = 280
 
+needs_etcd = pytest.mark.skipif(not shutil.which("etcd"), reason="etcd is not installed")
 needs_nginx = pytest.mark.skipif(not shutil.which("nginx"), reason="nginx is not installed")
 needs_rsync = pytest.mark.skipif(not shutil.which("rsync"), reason="rsync is not installed")
 needs_syncthing = pytest.mark.skipif(not shutil.which("syncthing"), reason="Syncthing is missing")
@@ -72,6 +77,12 @@ RUNS = [
         "report --case many-files --runs 1 --scale 0.001",
         "50 files of 10 kB through the agent",
         needs_namespaces,
+    ),
+    run(
+        "report --case idle --runs 1 --scale 0.01",
+        "share of a core that three idle trackers use",
+        needs_namespaces,
+        needs_etcd,
     ),
     run(
         "report --case turn --runs 1 --scale 0.001",
@@ -194,3 +205,24 @@ def test_a_benchmark_gives_its_figures(line: str, figure: str, tmp_path: Path) -
     (kept,) = out.glob("*.json")
     assert json.loads(kept.read_text(encoding="utf-8")) == result
     assert figure in result["figures"], result["absent"]
+
+
+@pytest.mark.extended
+@needs_namespaces
+@pytest.mark.parametrize("case", ["turn", "lost-copy"], ids=["its own hosts", "a child's hosts"])
+def test_sigterm_leaves_no_process_and_no_file(case: str, tmp_path: Path) -> None:
+    def started() -> list[psutil.Process]:
+        return [
+            one
+            for one in psutil.process_iter(["environ", "cmdline"])
+            if (one.info["environ"] or {}).get("TMPDIR") == str(tmp_path)
+        ]
+
+    command = sys.executable, "-m", "bench", "report", "--case", case
+    environment = {**os.environ, "TMPDIR": str(tmp_path)}
+    with subprocess.Popen(command, cwd=ROOT, env=environment) as report:
+        try:
+            wait_until(lambda: any("agent" in one.info["cmdline"] for one in started()), "an agent")
+        finally:
+            report.terminate()
+    assert (report.returncode, started(), list(tmp_path.glob("bench-*"))) == (130, [], [])
