@@ -16,7 +16,8 @@ from tracker_raft.protocol.commands import FileRecord, PeerRecord
 from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 QUIET_S: Final = 1.0
-"""The origin is first read after this time without a byte from a peer."""
+"""The origin is first read after this time without a byte from a peer. It includes the time for
+which other downloads have waited for the same peers."""
 
 
 class LastResort:
@@ -46,7 +47,9 @@ class LastResort:
     def look(self, download: Download, scope: Scope, silent_s: float) -> None:
         """Begin to read the origin if that is due."""
         is_ready = self._has_read or download.content in self.known.spools
-        is_due = (is_ready or silent_s >= QUIET_S) and not (self.works or self._is_spent)
+        if self.works or self._is_spent:
+            return
+        is_due = is_ready or max(silent_s, download.waited_s() or 0.0) >= QUIET_S
         if is_due and self.is_needed(download):
             with suppress(P2PError):  # the download is ending
                 if self._record is None:

@@ -65,7 +65,8 @@ pauses grow with the age of the fetch."""
 DESCRIBE_S: Final = 2.0
 """The time that a peer waits for another to send the draft, before it lists the origin itself."""
 LOST_S: Final = 6.0
-"""Pieces that no connected peer has for this long are read again."""
+"""Pieces that no connected peer has for this long are read again. Like :data:`DESCRIBE_S`, it
+includes the time for which other downloads have waited for the same peers."""
 LOST_ALONE_S: Final = 1.0
 """The time after which missing pieces are read again if the trackers know no other peer. It allows
 for a peer that has just read something and is not announced yet."""
@@ -134,6 +135,13 @@ class OriginWork:
         self._lost: list[int] = []
         """The numbers of the parts to read again, because no peer has had their pieces for too
         long."""
+        self._waited_s = self._skipped_s = 0.0
+        """How long this host has waited for the peers that do not answer, and how much of that
+        spares this download a wait."""
+        self._is_checking = False
+        """Whether the download is about to find out if those peers are still absent."""
+        self._refused: set[int] = set()
+        """The lost parts that the trackers have not granted. Somebody reads, or has just read."""
         self._files: Mapping[str, OriginFile] | None = None
         self._twins: list[OriginFile] = []
         """The file at another address that this peer was led to. It may have the draft's bytes, so
@@ -250,6 +258,7 @@ class OriginWork:
         if update.origin.known > self._known or (others_read and not self._readers):
             self._alive_at_s = now_s
         self._known, self._peers = update.origin.known, update.peers
+        self._note_waiting(now_s)
         if self.draft is None or self._download.store is None:
             if others_read and not update.peers:  # they will send it, or wait for a rate limit
                 self._asked_at_s = now_s
@@ -257,7 +266,7 @@ class OriginWork:
                 self._give_up_alone(self._trouble, update, now_s)
             elif self.encoded or self.draft is not None:
                 pass  # the download has the draft, and prepares or hashes its partial
-            elif not update.peers or now_s - self._asked_at_s >= DESCRIBE_S:
+            elif not update.peers or max(now_s - self._asked_at_s, self._waited_s) >= DESCRIBE_S:
                 self._asked_at_s = now_s
                 self._describe()
             return True
@@ -266,6 +275,12 @@ class OriginWork:
         self._offer(update, now_s)
         self._read_more(update, now_s)
         return True
+
+    def _note_waiting(self, now_s: float) -> None:
+        waited_s = self._download.waited_s()
+        self._waited_s, self._is_checking = waited_s or 0.0, waited_s is None
+        earlier_s = min(self._waited_s - (now_s - self._began_s), DESCRIBE_S + LOST_S)
+        self._skipped_s = max(self._skipped_s, earlier_s)
 
     def _offer(self, update: OriginUpdate, now_s: float) -> None:
         """Carry out :mod:`.offers`. An origin with a limited rate, or without ranges, has none."""
@@ -362,7 +377,13 @@ class OriginWork:
         else:
             self._download.describe(bytearray(encoded))
         finally:
-            self._is_describing, self._alive_at_s = False, self._scope.now_s()
+            self._note_end()
+            self._is_describing = False
+
+    def _note_end(self) -> None:
+        """Record the end of some work at the origin. If that has failed, absent peers get back the
+        time that was skipped, so no fetch fails sooner because of them."""
+        self._alive_at_s = self._scope.now_s() + (self._skipped_s if self._trouble else 0.0)
 
     def _holder(self) -> ClaimHolder:
         return ClaimHolder(self._trackers, self._peer, self._state, self._pause, self._sharing)
@@ -398,6 +419,8 @@ class OriginWork:
     def _read_more(self, update: OriginUpdate, now_s: float) -> None:
         """Start a reader if there is a part to read, and this peer can."""
         self._find_lost(update, now_s)
+        if self._missing and self._is_checking and now_s - self._began_s < LOST_ALONE_S:
+            return  # a claim would now leave out the pieces that a dead reader has reported
         stalled_s = min((one.stalled_s for one in [*self._readers]), default=0)
         if min(stalled_s, now_s - self._alive_at_s) > GIVE_UP_S:
             raise OriginError(
@@ -439,7 +462,10 @@ class OriginWork:
         missing = self._download.unavailable()
         parts = {part for run in missing for part in range(run[0] // size, -(-run[1] // size))}
         self._missing = {part + 1: self._missing.get(part + 1, now_s) for part in sorted(parts)}
-        self._lost = [part for part, at_s in self._missing.items() if now_s - at_s >= patience_s]
+        lost = {part for part, at_s in self._missing.items() if now_s - at_s >= patience_s}
+        if self._waited_s >= patience_s:
+            lost |= self._missing.keys() - self._refused
+        self._lost = sorted(lost)
 
     @interrupted_by(None)  # no claim is granted unseen
     def _claim(self) -> tuple[PartClaim | None, bool]:
@@ -456,13 +482,16 @@ class OriginWork:
             claim = self._trackers.claim_part(name, self._peer, draft=draft, lost=lost)
             if claim is not None:
                 return claim, True
-            self._missing[lost] = self._scope.now_s()  # not yet: ask again after a while
+            if not self._waited_s or lost in self._refused:
+                self._missing[lost] = self._scope.now_s()  # not yet: ask again after a while
+            self._refused.add(lost)
         claim = self._trackers.claim_part(name, self._peer, draft=draft)
         if claim is None:
             return None, False
         # Its last reader may have died with the pieces, so they need not be waited for again.
         now_s = self._scope.now_s()
-        return claim, now_s - self._missing.get(claim.part, now_s) >= LOST_ALONE_S
+        since_s = self._missing.get(claim.part)
+        return claim, since_s is not None and max(now_s - since_s, self._waited_s) >= LOST_ALONE_S
 
     @interrupted_by(None)
     def _claim_next(self, holder: ClaimHolder) -> tuple[PartClaim | None, bool]:
@@ -509,7 +538,7 @@ class OriginWork:
             self._download.fail(BOUNDARY.met("reading an origin", error))
         finally:
             holder.close()
-            self._alive_at_s = self._scope.now_s()
+            self._note_end()
             self._readers.remove(holder)
 
     def _find_files(self, holder: ClaimHolder) -> None:

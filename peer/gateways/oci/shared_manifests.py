@@ -72,8 +72,12 @@ class SharedManifests:
         blob, files = self._blob(source, wanted.digest, wanted.size), self._files
         with suppress(P2PError), ExitStack() as ends:
             if wanted.size and isinstance(found := files.obtain(blob, ends), FileFetch):
+                until_s = found.scope.now_s() + WAIT_S
                 wait_for([found.stored], source.answered, WAIT_S)
-            if source.result is None and (stored := files.hold(blob, ends)) is not None:
+                if isinstance(source.result, P2PError) and found.has_company:  # one may return
+                    wait_for([found.stored], Cancel(), max(until_s - found.scope.now_s(), 0.0))
+            is_read = isinstance(source.result, Manifest)
+            if not is_read and (stored := files.hold(blob, ends)) is not None:
                 file, body = ends.enter_context(stored_file(files.store_of(blob), stored)), b""
                 while part := file.read(len(body), wanted.size):
                     body += part

@@ -28,6 +28,7 @@ from peer.transfer.swarm.need import Need
 from peer.transfer.swarm.reach import not_to_be_dialled
 from tracker_raft.config import Address
 from tracker_raft.errors import LocalError, P2PError
+from tracker_raft.protocol.commands import PeerRecord
 from tracker_raft.support.system import forks
 from tracker_raft.support.system import real_time as time
 
@@ -67,6 +68,7 @@ class DownloadConnections:
     def connect(self, now_s: float) -> None:
         """Dial the peers that are wanted and may be tried now."""
         peers = self.peers
+        peers.note_absences(now_s)
         if peers.has_zone_to_watch and peers.watch_zone(self._near_bytes, now_s):
             self.wake()
         candidates, usable = peers.usable(now_s)
@@ -175,6 +177,9 @@ class DownloadConnections:
         connection.loan.is_small, connection.loan.is_spare = self.need.is_small, is_spare
         if link is None:
             self._note_dial(connection, entry.record.address)
+            connection.loan.is_absent = self.peers.is_absent(entry)
+            if not entry.connections:
+                entry.dialled_s = time.monotonic()
         # Requests sent ahead, so that all connections to a peer together keep its limit.
         tuning = self._task.swarm.tuning
         depth = max(tuning.requests_in_flight_max // _connections_wanted(peers, tuning), 1)
@@ -196,9 +201,18 @@ class DownloadConnections:
 
     # -- without it -------------------------------------------------------------------------------
 
+    def learn(self, record: PeerRecord, is_local: bool) -> None:
+        """Add a peer that connected here for the same content to the known peers. ``is_local`` says
+        that it is on this machine."""
+        with self._task.changed:
+            if self.peers.get(record.peer) is None:
+                self.peers.learn_from_peer(record, named_locally=is_local)
+                self._task.changed.notify_all()
+
     def take_in(self, peer: str, accepted: Channel) -> None:
         """Use the connection of a peer that was invited."""
         limits = self._limits
+        self._task.pool.forget_absence(peer)
         with self._task.changed:
             entry = self.peers.get(peer)
             wanted = (
@@ -272,6 +286,9 @@ class DownloadConnections:
                 return
             outcome.fruitless = connection.is_established and not connection.greeted
             outcome.judge(error, asked=connection.asked)
+            if isinstance(error, Answered):
+                with self._task.changed:
+                    self.peers.heard(entry)
             if connection.ask_for_new_ticket(error):
                 outcome.refused, outcome.doubts_ticket = False, connection.has_shown_ticket
             elif outcome.has_withdrawn and self.outlasts_withdrawal:
@@ -291,6 +308,7 @@ class DownloadConnections:
         greeting = connection.greet()
         with self._task.changed:
             connection.greeted, entry.is_busy = True, False
+            self.peers.heard(entry)
             entry.answered = entry.answered or not connection.was_invited
             for late in entry.connections & self._late if connection.loan.is_spare else ():
                 if late.may_be_stale:  # its end also closes the idle connections to this peer

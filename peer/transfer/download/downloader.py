@@ -362,7 +362,7 @@ class Download:
         started_s = time.monotonic()
         seconds = None
         take_in, selection = self._connections.take_in, self._peers.order.selection
-        self._service.begin(self._scope, self.pool, self._learn, take_in, selection)
+        self._service.begin(self._scope, self.pool, self._connections.learn, take_in, selection)
         if self._source is not None and (encoded := self._source.encoded):
             self.describe(bytearray(encoded))
         elif known := manifest_to_repair(self._options.local, self.content):
@@ -640,6 +640,12 @@ class Download:
         with self.changed:
             return Ranges() if self._peers.waits_for_zone else self.swarm.unavailable()
 
+    def waited_s(self) -> float | None:
+        """Return how long this host has already waited for the peers that do not answer, as
+        :meth:`PeerTable.waited_s` does. Any thread may call it."""
+        with self.changed:
+            return self._peers.waited_s(time.monotonic())
+
     def first_lacking(self, pieces: Run) -> int | None:
         """Return the first of ``pieces`` that is missing here and at the peers, as far as they have
         said what they have. Any thread may call it."""
@@ -660,14 +666,6 @@ class Download:
                 if self.swarm.done:
                     self.wake()
             self.gained(span.piece, 1)
-
-    def _learn(self, record: PeerRecord, is_local: bool) -> None:
-        """Add a peer that connected here for the same content to the known peers. ``is_local`` says
-        that it is on this machine."""
-        with self.changed:
-            if self._peers.get(record.peer) is None:
-                self._peers.learn_from_peer(record, named_locally=is_local)
-                self.changed.notify_all()
 
     def _knows(self, peer: str) -> Ranges:
         """Return the pieces that ``peer`` has, which need not be announced to it."""

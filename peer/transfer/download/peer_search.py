@@ -160,6 +160,7 @@ class PeerSearch:
             if self._task.stopped:
                 return False  # the interruption is no trouble of the trackers
             self.trouble, self.has_asked = trouble, True
+            self._peers.listed, self._peers.hears_trackers = self._swarm_size, not trouble
             if not trouble:
                 self.asked_at_s = started_s
             return self._peers.add(records) and not self._connections.payload_bytes

@@ -90,6 +90,12 @@ class PeerTable(KnownPeers[DownloadConnection]):
         """Whether :meth:`choose` last had more places than promising peers."""
         self.has_all_places = False
         """Whether :meth:`choose` last found as many peers connected as this download may have."""
+        self.listed: int | None = None
+        """How many peers the trackers have counted, or None before they were asked."""
+        self.hears_trackers = True
+        """Whether the trackers have answered the last request for peers."""
+        self._absent: dict[str, float] = {}
+        """How long this host has waited for each absent peer, as of :meth:`note_absences`."""
 
     # -- learning ---------------------------------------------------------------------------------
 
@@ -106,6 +112,53 @@ class PeerTable(KnownPeers[DownloadConnection]):
         """Note the rate of a peer; one without a measurement keeps its last rate."""
         rate = self._swarm.rate_of(entry.peer, now_s)
         entry.rate_bytes_s = entry.rate_bytes_s if rate is None else rate
+
+    # -- what the host remembers (peer.transfer.swarm.absences) -----------------------------------
+
+    def note_absences(self, now_s: float) -> None:
+        """Tell the host which peers do not answer, and learn what its other downloads have found.
+        While the trackers do not answer either, the fault may be here, and nobody is invited."""
+        for entry in self:
+            if entry.dialled_s is not None and self._is_missed(entry, now_s):
+                if self.hears_trackers:
+                    self._pool.missed(entry.record, entry.dialled_s, now_s)
+                else:
+                    self._pool.forget_absence(entry.peer)
+        self._absent = self._pool.absent((entry.record for entry in self), now_s)
+
+    def heard(self, entry: Entry) -> None:
+        """Record that a peer has answered, if only with a refusal."""
+        entry.dialled_s = None
+        self._absent.pop(entry.peer, None)
+        self._pool.forget_absence(entry.peer)
+
+    def is_absent(self, entry: Entry) -> bool:
+        return entry.peer in self._absent
+
+    def _is_missed(self, entry: Entry, now_s: float) -> bool:
+        """Return whether the last attempt to reach a peer has failed, or is overdue."""
+        if entry.dialled_s is None or self.useless(entry):
+            return False
+        return self._is_overdue(entry, now_s) if entry.connections else entry.failures > 0
+
+    def waited_s(self, now_s: float) -> float | None:
+        """Return how long this host has waited for all the peers that have not said what they have.
+
+        It is 0 unless there are some and all are absent. It is None until the download has asked
+        the trackers and has dialled these peers once more, because one may have returned.
+        """
+        if self.listed is None:
+            return None
+        if not self._absent or self.listed > len(self) + 1:  # it may count this peer
+            return 0.0
+        awaited = [one for one in self if not (_has_said(one) or self.useless(one))]
+        if not all(map(self.is_absent, awaited)):
+            return 0.0
+        for one in awaited:
+            is_tried = one.failures or self._is_missed(one, now_s)
+            if not is_tried and self.dials.may(one.record.address, one.peer, now_s):
+                return None
+        return min((self._absent[one.peer] for one in awaited), default=0.0)
 
     # -- deciding ---------------------------------------------------------------------------------
 
@@ -135,10 +188,12 @@ class PeerTable(KnownPeers[DownloadConnection]):
         return has_changed
 
     def _rank(self, now_s: float) -> tuple[set[str], list[str], int]:
-        """Return the live near peers, those of them that fetch before this one, and its rank."""
+        """Return the live near peers, those of them that fetch before this one, and its rank. An
+        absent peer keeps its place among the live ones, but nobody relies on it."""
         alive = {one.peer for one in self._side(False) if self._is_alive(one, now_s)}
-        earlier = self.order.earlier(alive.__contains__)
-        has_complete = any(self[peer].record.complete for peer in alive)
+        present = alive.difference(self._absent)
+        earlier = self.order.earlier(present.__contains__)
+        has_complete = any(self[peer].record.complete for peer in present)
         return alive, earlier, len(earlier) + has_complete if self.relies_on_zone else 0
 
     def _is_alive(self, entry: Entry, now_s: float) -> bool:
@@ -174,7 +229,10 @@ class PeerTable(KnownPeers[DownloadConnection]):
         crossing = self._swarm.crossing
         useless = {entry.peer for entry in self if self.useless(entry)}
         found, addresses = [], set[str]()
-        for one in self.candidates(useless, now_s):
+        candidates = self.candidates(useless, now_s)
+        if self._absent:  # another peer may have taken over the address
+            candidates.sort(key=lambda one: one.peer in self._absent)
+        for one in candidates:
             address = self[one.peer].record.address
             if not one.connected:
                 if address in addresses or not self.dials.may(address, one.peer, now_s):
@@ -192,7 +250,7 @@ class PeerTable(KnownPeers[DownloadConnection]):
         An overdue peer holds no place. Peers that have nothing do not keep out a complete one.
         While there is no source, each silent peer allows more dials, so hundreds of dead peers hide
         a live one for a few periods of patience. A host that is short of CPU time dials few. Near
-        and far peers have their own places.
+        and far peers have their own places. Absent peers come last, and hold no place either.
         """
         held = sum(map(_is_greeted, self))
         self._load.update(self._swarm.asked_peers, held, now_s)
@@ -208,7 +266,20 @@ class PeerTable(KnownPeers[DownloadConnection]):
                 side = [one for one in candidates if one.near is not is_far]
                 places = needed[is_far], limits[is_far], dials_max
                 chosen += self._choose_on(is_far, side, *places, now_s)
+                if self._absent:
+                    chosen += [one for one in self._last_hopes(side, now_s) if one not in chosen]
         return chosen
+
+    def _last_hopes(self, candidates: list[Candidate], now_s: float) -> list[Entry]:
+        """Return the absent peers to dial beside the chosen ones, because no other peer promises
+        all pieces. So one that has returned is found no later than without the memory."""
+        others = (self[one.peer] for one in candidates if one.complete)
+        if any(self._is_alive(one, now_s) and not self.is_absent(one) for one in others):
+            return []
+        absent = [self[one.peer] for one in candidates if one.peer in self._absent]
+        untried = [one for one in absent if not (one.connections or one.failures)]
+        untried.sort(key=lambda one: not one.record.complete)
+        return untried[: max(DIALLED_MAX - sum(bool(one.connections) for one in absent), 0)]
 
     def _count(self, is_far: bool, now_s: float) -> _Count:
         held = dialled = silent = failed = 0
@@ -218,7 +289,7 @@ class PeerTable(KnownPeers[DownloadConnection]):
                 silent += entry.silent
             elif _is_greeted(entry):
                 held += 1
-            elif self._is_overdue(entry, now_s):
+            elif self.is_absent(entry) or self._is_overdue(entry, now_s):
                 silent += 1
             else:
                 dialled += 1
@@ -241,6 +312,8 @@ class PeerTable(KnownPeers[DownloadConnection]):
             if places <= 0 and not silent:
                 candidates = [one for one in candidates if one.complete or one.connected]
             places = max(places, min(1 + DIALS_PER_SILENT * silent, dials_max) - dialled)
+        if absent := self._absent:
+            candidates = [replace(c, silent=True) if c.peer in absent else c for c in candidates]
         untried = sum(not one.connected and not one.silent for one in candidates)
         self.lacks_peers |= untried < places
         if places <= 0:
@@ -398,7 +471,8 @@ class PeerTable(KnownPeers[DownloadConnection]):
                 continue
             # A peer that accepts connections is not behind a router, and is invited only once its
             # handshake has failed.
-            waited = not _is_accepted(entry) and self._is_overdue(entry, now_s)
+            is_late = self.is_absent(entry) or self._is_overdue(entry, now_s)
+            waited = is_late and bool(entry.connections) and not _is_accepted(entry)
             if not (waited or entry.silent) or self.useless(entry) is not None:
                 continue
             if self.invite(entry, now_s):

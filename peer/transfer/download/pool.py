@@ -2,17 +2,18 @@
 
 :class:`~peer.transfer.swarm.lending.Lender` decides, and this module dials, waits and closes. A
 download's thread borrows a connection, uses it alone, and gives it back. A dial that has begun is
-completed even if its download ends, because the next download can use the connection.
+completed even if its download ends, because the next download can use the connection. The pool also
+remembers which peers have not answered (:mod:`peer.transfer.swarm.absences`).
 """
 
 from __future__ import annotations
 
 import os
 import threading
-from collections.abc import Callable, Hashable, Iterator
+from collections.abc import Callable, Hashable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from copy import copy
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from peer.limits import PeerLimits
 from peer.support.throttle import Throttle
@@ -20,13 +21,19 @@ from peer.tasks import Cancel, Loop, Scope
 from peer.tasks.scope import Closing
 from peer.tasks.waiting import Slots
 from peer.transfer.protocol.connection import AddressCheck, Lost, NotDialled, PeerConnection
+from peer.transfer.protocol.messages import Answered
 from peer.transfer.protocol.tls import PeerTls
 from peer.transfer.swarm.budget import Budget
 from peer.transfer.swarm.lending import CONNECTIONS_MAX, IDLE_MAX, IDLE_S, Lender, Loan, LoanState
 from tracker_raft.config import Address
 from tracker_raft.errors import P2PError
+from tracker_raft.protocol.commands import PeerRecord
 from tracker_raft.support.system import descriptors
 from tracker_raft.support.system import real_time as time
+from tracker_raft.support.system.late_imports import LATE_IMPORT
+
+if TYPE_CHECKING:
+    from peer.transfer.swarm.absences import Absences
 
 LOOK_S = 0.1
 """The interval at which the pool decides again while a loan waits."""
@@ -75,6 +82,8 @@ class PeerPool:
         self._decided_s = 0.0
         self._expiry: Loop | None = None
         self._requests = Slots(REQUESTS_MAX)
+        self._absences: Absences | None = None
+        """It is made when the first peer does not answer."""
 
     def of_this_process(self) -> PeerPool:
         """Return this pool, or a new one in a forked child, which cannot use its connections."""
@@ -187,10 +196,13 @@ class PeerPool:
         except (NotDialled, AddressInUse):
             raise  # another download may judge the address differently
         except P2PError as error:
+            if isinstance(error, Answered):
+                self.forget_absence(target.peer)
             pause_s = self._limits.tuning.retry_min_s
             with self._lock:
                 self._lender.failed(target, copy(error), time.monotonic() + pause_s)
             raise
+        self.forget_absence(target.peer)
         with self._deciding():
             now_s = time.monotonic()
             self.budget.delayed(now_s - begun_s, now_s)
@@ -242,6 +254,35 @@ class PeerPool:
         with self._deciding():
             expires_s = self._lender.expires_s
         return IDLE_S if expires_s is None else max(expires_s - now_s, 0.0)
+
+    # -- peers that do not answer -----------------------------------------------------------------
+
+    def missed(self, record: PeerRecord, dialled_s: float, now_s: float) -> None:
+        """Record that a download still waits for a peer that it has dialled at ``dialled_s``."""
+        if self._absences is None:
+            try:
+                with LATE_IMPORT:
+                    from peer.transfer.swarm.absences import Absences
+            except (OSError, ImportError):  # the dial too has failed for lack of descriptors
+                return
+        with self._lock:
+            if self._absences is None:
+                self._absences = Absences()
+            self._absences.missed(record.peer, record.address, dialled_s, now_s)
+
+    def forget_absence(self, peer: str) -> None:
+        """Record that ``peer`` has shown a sign of life, or that its silence proves nothing."""
+        if self._absences is not None:
+            with self._lock:
+                self._absences.forget(peer, time.monotonic())
+
+    def absent(self, records: Iterable[PeerRecord], now_s: float) -> dict[str, float]:
+        """Return the absent ones of these peers, and how long downloads have waited for each."""
+        if (absences := self._absences) is None:
+            return {}
+        with self._lock:
+            found = ((one.peer, absences.waited_s(one.peer, one.address, now_s)) for one in records)
+            return {peer: waited_s for peer, waited_s in found if waited_s is not None}
 
     # -- the trackers -----------------------------------------------------------------------------
 

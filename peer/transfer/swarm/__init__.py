@@ -21,5 +21,6 @@ peer would deliver late, and in the *endgame* it requests the last pieces a seco
 * :mod:`.need` decides how many peers a download uses, and :mod:`.widening` how many connections
   each of them gets.
 * :mod:`.lending` shares the connections among downloads, within the :mod:`.budget` of their host.
+* :mod:`.absences` remembers for all those downloads which peers have not answered.
 * :mod:`.reach` decides which addresses may be dialled, and how often.
 """

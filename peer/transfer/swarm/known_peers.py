@@ -70,6 +70,8 @@ class KnownPeer(Generic[Connection]):
     """The peer's delivery rate when it last had requests."""
     answered: bool = False
     """Whether the peer has sent a valid hello from its present address."""
+    dialled_s: float | None = None
+    """The time of the last attempt to reach the peer, unless it has answered since."""
     is_busy: bool = False
     """Whether the peer had no room for this download when it last answered."""
     lacks: bool = False
@@ -125,7 +127,7 @@ class KnownPeers(Generic[Connection]):
         known_peer.record = record
         if moved:  # restarted elsewhere: its failures there do not count
             known_peer.failures, known_peer.fruitless, known_peer.retry_at_s = 0, 0, 0.0
-            known_peer.answered = False
+            known_peer.answered, known_peer.dialled_s = False, None
         return moved
 
     def learn_from_peer(self, record: PeerRecord, *, named_locally: bool = True) -> None:

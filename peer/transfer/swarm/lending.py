@@ -12,7 +12,8 @@ Rules, each tested under its name (``tests/unit/peer/transfer/swarm/test_lending
   Its failure is theirs too, and that of later loans during a short pause.
 * **few handshakes**: the :class:`~peer.transfer.swarm.budget.Budget` limits the dials.
 * **the dead hold no place**: an overdue dial does not count, and lets a download without any
-  connection dial one more. :data:`DIALS_MAX` bounds them all.
+  connection dial one more. Nor does that of an absent peer (:mod:`.absences`) count.
+  :data:`DIALS_MAX` bounds them all.
 * **bounded**: connections are limited in all and for each target. Idle ones go first, oldest first.
 * **small ones have their own places**: the limit for a target holds for small downloads and for the
   others separately, because a recall takes long on a slow link.
@@ -73,6 +74,8 @@ class Loan(Generic[Connection]):
     is_small: bool = False
     """Whether the download wants only a few pieces."""
     is_spare: bool = False
+    is_absent: bool = False
+    """Whether the target has not answered earlier dials."""
     is_abandoned: bool = False
     """Whether the download has ended."""
 
@@ -205,11 +208,12 @@ class Lender(Generic[Connection]):
         return []
 
     def _placed(self, now_s: float) -> list[Loan[Connection]]:
-        """Return the active loans without the overdue dials."""
+        """Return the active loans without the overdue dials and those of absent peers."""
         return [
             one
             for one in self._active
-            if one.state is LoanState.LENT or not one.is_overdue(self._budget, now_s)
+            if one.state is LoanState.LENT
+            or not (one.is_absent or one.is_overdue(self._budget, now_s))
         ]
 
     def _may_dial(

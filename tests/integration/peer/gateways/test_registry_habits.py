@@ -5,14 +5,19 @@ import os
 import random
 
 import pytest
+from absent_peers import remember
 from gateways.image_world import ImageWorld
+from machine_client import MachineClient
 from origins.registries import PASSWORDS, Registry, basic, digest_of
+from waiting import wait_until
 
 from peer.gateways.oci import shared_manifests
 from peer.gateways.pull_through import bodies
 from peer.origins.oci.logins import own_login
 from peer.origins.oci.manifests import own_platform
 from peer.origins.oci.names import Repository
+from tracker_raft.config import MachineLimits
+from tracker_raft.protocol.commands import PeerRecord
 
 LAYER = random.Random(2).randbytes(9_000_000)
 BLOB, TAG = f"blobs/{digest_of(LAYER)}", "manifests/1"
@@ -62,6 +67,31 @@ def test_a_new_host_pulls_by_digest_in_an_outage_but_only_from_that_repository(w
     world.registry.down = True
     assert (b.get(pinned).data, b.get(BLOB).data) == (world.image.manifest, LAYER)
     assert (b.get(pinned, "other/app").status, c.get(pinned).status) == (503, 503)
+
+
+def holders(world):
+    drafts = {getattr(one, "draft", b"") for one in [*world.trackers.operations]} - {b""}
+    return [one for draft in drafts for one in world.trackers.peers(draft).peers]
+
+
+@pytest.mark.full
+def test_an_absent_host_that_returns_sends_the_manifest_that_the_registry_refuses(world):
+    world.trackers = MachineClient(MachineLimits(origin_claim_ms=10_000))
+    a, b, registry = world.host("a"), world.host("b"), world.registry
+    a.get(TAG)
+    wait_until(lambda: any(one.complete for one in holders(world)), "a offers the manifest")
+    world.trackers.skip(10)
+    seeder = a.peer.sources.service.start().seeder
+    remember(b.peer, PeerRecord(seeder.peer, str(seeder.address), True))
+    habit(registry, lambda one: one.method == "GET" and "/manifests/" in one.path, 404, {})
+    admit = seeder.greeted
+
+    def admit_late(upload):
+        wait_until(lambda: len(registry.asked("GET", "/manifests/")) > 1, "b asks the registry")
+        admit(upload)
+
+    seeder.greeted = admit_late
+    assert b.get(TAG).data == world.image.manifest
 
 
 def test_a_private_image_is_not_shared_under_another_prefix(world):

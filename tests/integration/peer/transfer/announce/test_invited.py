@@ -11,6 +11,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
+from absent_peers import absent, remember
 from asker import Asker, refusal
 from fake_tracker import dead_address
 from inviting_client import InvitingClient
@@ -61,6 +62,17 @@ def test_a_seeder_that_cannot_be_reached_comes(
         fetched = other.fetch("n", tmp_path / "copy")
     assert (tmp_path / "copy").read_bytes() == (tmp_path / "f").read_bytes()
     assert fetched.bytes_by_peer == (("hidden", 3 * MIB),)
+
+
+def test_a_seeder_that_comes_is_not_absent(
+    trackers: InvitingClient, hidden: Peer, tmp_path: Path
+) -> None:
+    """Broken if a peer behind a router counts as dead, or is not invited once it has."""
+    (record,) = trackers.peers(trackers.lookup("n").content).peers
+    with Peer(client=trackers, limits=QUICK) as other:
+        remember(other, record)
+        other.fetch("n", tmp_path / "copy")
+        assert absent(other, record) == {}
 
 
 def test_it_comes_again_when_the_connection_is_lost(

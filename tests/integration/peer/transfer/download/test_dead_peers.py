@@ -5,16 +5,22 @@ from __future__ import annotations
 import dataclasses
 import random
 import socket
+import time
 from collections.abc import Iterator
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from pathlib import Path
 
 import pytest
-from peer_world import PIECE, QUICK, World, world_in
+from peer_world import PIECE, QUICK, World, no_source, world_in
+from waiting import LIMIT_S
 
 from peer.limits import DEFAULT_TUNING, PeerLimits
+from peer.transfer.download.pool import PeerPool
+from peer.transfer.swarm import budget
 from peer.transfer.swarm.known_peers import SILENT_TIMES, KnownPeers
 from peer.transfer.swarm.peer_selection import AnsweringFirst, Candidate, UcbSelection
+from peer.transfer.upload.seeder import Seeder
+from tracker_raft.errors import Busy
 from tracker_raft.protocol.commands import PeerRecord
 
 LIMITS = PeerLimits()
@@ -64,3 +70,48 @@ def test_two_hundred_silent_peers_hide_no_living_one(world: World) -> None:
         limits = dataclasses.replace(QUICK, progress_timeout_s=3600.0)
         fetched = world.fetch(content, limits=limits)
     assert fetched.bytes == 20 * PIECE
+
+
+@pytest.fixture
+def pool() -> Iterator[PeerPool]:
+    with closing(PeerPool(QUICK)) as pool:
+        yield pool
+
+
+@pytest.mark.full
+def test_a_peer_that_was_found_dead_delivers_after_its_restart(
+    world: World, pool: PeerPool
+) -> None:
+    """Broken if the memory keeps a download from its only source."""
+    served = {}
+    content = world.seed(world.random_file(2), wrap=lambda one: served.setdefault(one.id, one))
+    first, (record,) = world.seeders["seeder"], world.trackers.peers(content).peers
+    first.close()
+    with no_source("cannot be reached"):
+        world.fetch(content, pool=pool, limits=dataclasses.replace(QUICK, stall_timeout_s=0.2))
+    assert "seeder" in pool.absent([record], time.monotonic())
+    with closing(Seeder("seeder", served, first.address, limits=QUICK)):
+        assert world.fetch(content, pool=pool).bytes == 2 * PIECE
+    assert pool.absent([record], time.monotonic()) == {}
+
+
+@pytest.mark.full
+def test_a_busy_peer_is_not_absent(
+    world: World, pool: PeerPool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for limit in ("CONNECT_S", "ANSWER_S"):
+        monkeypatch.setattr(budget, limit, LIMIT_S)
+    content = world.seed(world.random_file(2))
+    seeder, records = world.seeders["seeder"], world.trackers.peers(content).peers
+    admit, seen = seeder.greeted, list[dict[str, float]]()
+
+    def refuse_at_first(upload):
+        seen.append(pool.absent(records, time.monotonic()))
+        if len(seen) < 4:
+            raise Busy("no room")
+        admit(upload)
+
+    monkeypatch.setattr(seeder, "greeted", refuse_at_first)
+    pool.missed(records[0], time.monotonic(), time.monotonic())
+    world.fetch(content, pool=pool)
+    assert seen[0] and not any(seen[1:])

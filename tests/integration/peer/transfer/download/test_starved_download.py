@@ -37,7 +37,8 @@ def test_a_starved_download_among_many_peers_handles_events_together(tmp_path, p
         gate = Gate().hold(world.seeders["seeder"])
         download = world.download(content)
         for number in range(MANY_KNOWN):
-            download._learn(PeerRecord(f"p{number}", f"127.0.0.1:{number + 1}", False), True)
+            record = PeerRecord(f"p{number}", f"127.0.0.1:{number + 1}", False)
+            download._connections.learn(record, True)
             download._peers[f"p{number}"].retry_at_s = float("inf")
         fetched = threads.submit(download.run)
         gate.wait_reached()

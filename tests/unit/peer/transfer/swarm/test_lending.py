@@ -73,6 +73,14 @@ def test_the_dead_hold_no_place():
     assert counts[:3] == [24, 56, 120] and counts[-1] == DIALS_MAX
 
 
+def test_the_dials_of_absent_peers_hold_no_place():
+    table = Table()
+    for number in range(40):
+        table.ask(Loan("a", number, is_absent=True))
+    table.decide(0.0)
+    assert table.want("b", "live").state is DIALLING
+
+
 def test_bounded():
     table = Table(3)
     oldest, newer = table.park("x"), table.park("y")
