@@ -188,7 +188,8 @@ def _declare(op: str, declared: Declaration) -> Callable[[type[Op]], type[Op]]:
         cls = dataclass(frozen=True, slots=True, eq=False, repr=False)(plain)
         if declared.since is not None and not OLDEST <= declared.since <= NEWEST:
             raise TypeError(f"{op}: since is {declared.since}, expected {OLDEST} to {NEWEST}")
-        if declared.names is not None and declared.names not in dict(_fields(cls)):
+        is_own = declared.names is None or declared.names in cls.__annotations__
+        if not is_own and declared.names not in dict(_fields(cls)):
             raise TypeError(f"{op}: names is {declared.names!r}, expected one of its fields")
         has_rows = declared.kind is Kind.WRITE and declared.phrase is not None
         if has_rows == (cls.audit is Operation.audit):

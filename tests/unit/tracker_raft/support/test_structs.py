@@ -45,6 +45,12 @@ def behaviour(decorator, options):
     class Child(Point):
         z: int = 0
 
+    @decorator(**options)
+    class Longer(Point):
+        """A point with a further field."""
+
+        z: int = 0
+
     one, same, other = Point(x=1), Point(x=1, note="n"), Point(x=2)
     calls = [
         lambda: str(inspect.signature(Point)),
@@ -61,6 +67,10 @@ def behaviour(decorator, options):
         lambda: dataclasses.astuple(copy.deepcopy(same)),
         lambda: one.__reduce_ex__(4)[2],
         lambda: dataclasses.astuple(Child(x=1, z=2)),
+        lambda: dataclasses.astuple(Longer(x=1, z=2)),
+        lambda: (str(inspect.signature(Longer)), vars(Longer).get("__slots__")),
+        lambda: (Longer(x=1) == Longer(x=1), Longer(x=1) == Longer(x=1, z=1), Longer(x=1) == one),
+        lambda: setattr(Longer(x=1), "z", 9),
         lambda: setattr(one, "x", 9),
         lambda: setattr(Child(x=1), "x", 9),
         lambda: delattr(one, "x"),
@@ -71,6 +81,24 @@ def behaviour(decorator, options):
 @pytest.mark.parametrize("options", OPTIONS, ids=str)
 def test_it_behaves_as_the_standard_decorator(options):
     assert behaviour(structs.dataclass, options) == behaviour(dataclasses.dataclass, options)
+
+
+@pytest.mark.parametrize("flag", ["slots", "kw_only"])
+@pytest.mark.parametrize("in_base", [True, False])
+def test_a_subclass_may_have_other_options_than_its_base(flag, in_base):
+    def described(decorator):
+        @decorator(frozen=True, **{flag: in_base})
+        class Base:
+            a: int = 1
+
+        @decorator(frozen=True, **{flag: not in_base})
+        class Child(Base):
+            b: int = 2
+
+        child = Child(5)
+        return child.a, child.b, str(inspect.signature(Child)), vars(Child).get("__slots__")
+
+    assert described(structs.dataclass) == described(dataclasses.dataclass)
 
 
 def test_only_the_methods_that_are_used_are_compiled():
@@ -84,7 +112,45 @@ def test_only_the_methods_that_are_used_are_compiled():
 
     assert compiled() == []
     assert Point(1).x == 1
+    assert compiled() == []
+    assert [Point(x).x for x in range(100)] == [*range(100)]
     assert compiled() == ["__init__"]
+
+
+@pytest.mark.parametrize("options", OPTIONS, ids=str)
+def test_the_first_instance_takes_its_arguments_as_later_ones_do(options):
+    def first(decorator, given, named):
+        @decorator(**options)
+        class Row:
+            a: int
+            b: int = dataclasses.field(default=2, kw_only=True)
+            c: list = dataclasses.field(default_factory=list)
+            made: list = dataclasses.field(default_factory=list, init=False)
+            fixed: int = dataclasses.field(default=7, init=False)
+
+        return outcome(lambda: dataclasses.astuple(Row(*given, **named)))
+
+    for count, names in itertools.product(range(4), ("", "a", "b", "a c", "b c", "made", "self")):
+        arguments = range(10, 10 + count), {name: name for name in names.split()}
+        assert first(structs.dataclass, *arguments) == first(dataclasses.dataclass, *arguments)
+
+
+def test_the_standard_library_sees_a_class_only_when_it_is_used(monkeypatch):
+    seen, standard = [], dataclasses.dataclass
+
+    def counted(cls, **options):
+        seen.append(cls.__name__)
+        return standard(cls, **options)
+
+    monkeypatch.setattr(dataclasses, "dataclass", counted)
+
+    @structs.dataclass(frozen=True, slots=True)
+    class Point:
+        x: int
+
+    assert seen == []
+    assert dataclasses.asdict(Point(1)) == {"x": 1}
+    assert seen == ["Point"]
 
 
 def test_methods_of_the_class_itself_stay():
