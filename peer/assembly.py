@@ -20,7 +20,6 @@ from peer.fleet.delta.host_store import HostStore
 from peer.fleet.fetching.host import Host
 from peer.fleet.fetching.source import AgentAndStore
 from peer.fleet.following import fork_hooks  # noqa: F401 it registers them before the program's
-from peer.following.follower import Following
 from peer.limits import PeerLimits
 from peer.origins.source import OriginSource
 from peer.progress import Fetched
@@ -41,6 +40,7 @@ from tracker_raft.support.arguments import Duration, in_seconds
 from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 if TYPE_CHECKING:
+    from peer.following.follower import Following
     from peer.reading.opening import Opener
     from peer.transfer.monitoring import PeerMonitoring
 

@@ -19,6 +19,7 @@ from contextlib import nullcontext
 from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO, NoReturn, Self
 
+import peer
 from peer.assembly import Parts, follower_for
 from peer.content.file_filter import patterns_of
 from peer.content.manifest import Manifest
@@ -28,16 +29,12 @@ from peer.fetching.fetcher import Fetcher
 from peer.fetching.left_partials import clear_left_partials
 from peer.fetching.resolver import Resolved
 from peer.fetching.sources import Sources
-from peer.files import scan
-from peer.files.listing import list_path
 from peer.files.resume import LocalPieces
-from peer.files.selection import Selection
-from peer.files.shareable import check_each
+from peer.files.scanned import HashProgress, Scanned
 from peer.fleet.calls import FleetCalls
 from peer.fleet.fetching.bad_releases import warn_of_bad_release
 from peer.fleet.fetching.host import Host
 from peer.fleet.fetching.source import AgentAndStore
-from peer.following.follower import Following
 from peer.limits import PeerLimits
 from peer.origins.calls import OriginCalls
 from peer.progress import Fetched, Progress
@@ -47,13 +44,6 @@ from peer.trackers import Trackers, native
 from peer.transfer.announce.file_monitor import INTERVAL_S
 from peer.transfer.announce.lease import LEASE_S
 from peer.transfer.announce.other_seeders import COPIES_POLL_S, await_copies
-from peer.transfer.announce.publishing import (
-    Shared,
-    publish_each,
-    publish_one,
-    shared_by,
-    version_meant,
-)
 from peer.transfer.download.downloader import Download, DownloadOptions
 from peer.transfer.download.request import FetchRequest, ResolvedRequest, until
 from tracker_raft.client import TrackerClient
@@ -251,12 +241,12 @@ class Peer(FleetCalls, OriginCalls):
         rehash: bool = False,
         include: str | Sequence[str] = (),
         exclude: str | Sequence[str] = (),
-        progress: scan.HashProgress | None = None,
+        progress: HashProgress | None = None,
         on_withdrawn: Callable[[str], object] | None = None,
         watch: bool = False,
         live: bool = False,
         on_published: Callable[[FileRecord], object] | None = None,
-    ) -> Shared:
+    ) -> peer.Shared:
         """Publish a file or directory, and serve it until this peer closes.
 
         After an error, the files are neither served nor published, unless the outcome is unknown.
@@ -302,6 +292,11 @@ class Peer(FleetCalls, OriginCalls):
             ...     shared = one.share("model.bin", "models/b")
             ...     one.wait_for_copies(shared.content, 1, deadline_s="1s")
         """
+        with LATE_IMPORT:  # many programs only fetch
+            from peer.files import scan
+            from peer.files.listing import list_path
+            from peer.files.selection import Selection
+            from peer.transfer.announce.publishing import publish_one, shared_by, version_meant
         name = check_new_name(scan.share_name(path)) if name is None else reference_of(name)
         if watch or live:
             with LATE_IMPORT:
@@ -344,9 +339,9 @@ class Peer(FleetCalls, OriginCalls):
         rehash: bool = False,
         include: str | Sequence[str] = (),
         exclude: str | Sequence[str] = (),
-        progress: scan.HashProgress | None = None,
+        progress: HashProgress | None = None,
         on_withdrawn: Callable[[str], object] | None = None,
-    ) -> list[Shared]:
+    ) -> list[peer.Shared]:
         """Publish each file of a directory under its own name, and serve them all.
 
         One operation publishes all files or none. The limit is 1,000 files.
@@ -381,6 +376,12 @@ class Peer(FleetCalls, OriginCalls):
             >>> with peer.Peer() as one:
             ...     shards = one.share_each("shards", "data/")
         """
+        with LATE_IMPORT:
+            from peer.files import scan
+            from peer.files.listing import list_path
+            from peer.files.selection import Selection
+            from peer.files.shareable import check_each
+            from peer.transfer.announce.publishing import publish_each, shared_by
         if meta:
             self.trackers.require_meta(meta)
         address = self._service.start().address
@@ -405,9 +406,7 @@ class Peer(FleetCalls, OriginCalls):
         ]
 
     @ends_at_close()
-    def serve(
-        self, scanned: scan.Scanned, on_withdrawn: Callable[[str], object] | None = None
-    ) -> None:
+    def serve(self, scanned: Scanned, on_withdrawn: Callable[[str], object] | None = None) -> None:
         """Serve a complete content from where it is, without a name. ``on_withdrawn`` as in
         :meth:`share`. Raises what trackers raise; it is then not served, unless it was before."""
         self._service.serve(scanned, on_withdrawn)
@@ -517,7 +516,7 @@ class Peer(FleetCalls, OriginCalls):
         link: bool = False,
         verify: bool = False,
         local: LocalPieces | None = None,
-        previous: scan.Scanned | None = None,
+        previous: Scanned | None = None,
         on_start: Callable[[Download], object] | None = None,
         on_manifest: Callable[[Manifest], object] | None = None,
         on_withdrawn: Callable[[str], object] | None = None,
@@ -635,7 +634,7 @@ class Peer(FleetCalls, OriginCalls):
         stall_timeout_s: Duration | None = None,
         deadline_s: Duration | None = None,
         cancel: threading.Event | None = None,
-    ) -> Following:
+    ) -> peer.Following:
         """Download a name, and then each version that replaces it.
 
         The call does nothing until the program iterates, and warns if it never does. It outlasts

@@ -31,11 +31,9 @@ DECLARE_METHODS = (
     "peer.origins",
     "peer.*.calls",
     "tracker_raft.fleet",
-    "tracker_raft.origins",
-    "tracker_raft.*.client",
-    "tracker_raft.*.protocol*",
-    "tracker_raft.fleet.client.calls*",
-    "tracker_raft.fleet.client.results",
+    "tracker_raft.fleet.client",
+    "tracker_raft.fleet.client.calls",
+    "tracker_raft.fleet.client.push_signer",
     "tracker_raft.fleet.switch_settings",
 )
 ASK_THE_HOST = (
@@ -45,6 +43,10 @@ ASK_THE_HOST = (
     "peer.origins.known",
     "peer.origins.source",
     "tracker_raft.fleet.client.history",
+    "tracker_raft.fleet.client.release",
+    "tracker_raft.fleet.client.calls.releases",
+    "tracker_raft.fleet.protocol",
+    "tracker_raft.fleet.protocol.releases",
 )
 """With these, a peer finds out whether its host has an agent or a store, and whether a version has
 an origin or a halted release."""
@@ -163,6 +165,7 @@ def test_the_first_example_loads_little_of_the_other_parts(tmp_path):
     loaded = FILES.keys() & set(done.stdout.split())
     assert "peer.node" in loaded
     assert "tracker_raft.protocol.operation_list" not in loaded
+    assert len(loaded) <= 340
     assert [
         module
         for module in sorted(loaded)

@@ -15,12 +15,11 @@ from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypedDict, TypeVar, Unpack, cast
 
+import peer
 from peer.assembly import follower_for
 from peer.content.manifest import Manifest
-from peer.following.follower import Following
 from peer.node import Peer
 from peer.progress import Fetched, Progress
-from peer.transfer.announce.publishing import Shared
 from tracker_raft.client.references import Reference, reference_of
 from tracker_raft.client.tracker_client import AddressesOrCluster
 from tracker_raft.protocol.meta import Meta
@@ -87,7 +86,7 @@ def share(
     watch: bool = False,
     live: bool = False,
     **own: Unpack[PeerSettings],
-) -> Iterator[Shared]:
+) -> Iterator[peer.Shared]:
     """Publish a file or directory, and serve it while the ``with`` block runs.
 
     The call does nothing without ``with``, and warns. Use :func:`push` to publish a version that
@@ -394,7 +393,7 @@ def follow(
     deadline_s: Duration | None = None,
     cancel: threading.Event | None = None,
     **own: Unpack[PeerSettings],
-) -> Following:
+) -> peer.Following:
     """Download a name, and then each version that replaces it.
 
     The call does nothing until the program iterates, and warns if it never does. It outlasts

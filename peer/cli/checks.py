@@ -11,7 +11,6 @@ from typing import Any
 
 import click
 
-from peer.files.scan import share_name
 from tracker_raft.cli.common import check_no_path
 from tracker_raft.errors import BadRequest, LocalError
 from tracker_raft.protocol.commands import check_new_name, parse_content_hex, split_reference
@@ -67,6 +66,8 @@ def check_path_names_it(path: Path, name: str | None) -> None:
             "'p2p-cluster publish NAME --origin URL'"
         )
     if name is None:
+        from peer.files.scan import share_name  # only commands that publish need it
+
         try:
             check_new_name(share_name(path))
         except BadRequest as error:

@@ -14,7 +14,7 @@ import click
 from peer.cli.checks import check_name_or_id, checked
 from peer.cli.search import matching, nothing_found, pattern_option
 from peer.fleet.cli.names import ReleaseColumn, placement_warnings, placements_of, uses
-from peer.origins.cli import bound_names, origin_json, origin_row, unbound
+from peer.origins.cli_names import bound_names, origin_json, origin_row, unbound
 from tracker_raft.cli.common import check_no_path, emit_json, json_option, prefix_argument
 from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.cli.value_types import time_option

@@ -30,7 +30,7 @@ from peer.files.leftovers import Relay
 from peer.files.local_copy import LocalCopy
 from peer.files.missing import NoSuchVersion
 from peer.files.partial import BeingFetched, PartialChanged
-from peer.files.scan import Scanned
+from peer.files.scanned import Scanned
 from peer.progress import Fetched, with_seeding
 from peer.transfer.download.downloader import Cancelled, NoSource
 from peer.transfer.download.request import FetchRequest, ResolvedRequest

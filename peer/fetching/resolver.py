@@ -356,7 +356,11 @@ class Resolver:
     def _verification(self) -> Verification | None:
         """The checker of signatures. None means that the cluster has no identity, so nothing is
         signed."""
-        credentials, lists = self._trackers.identity, self._trackers.publisher_lists
+        trackers, credentials = self._trackers, self._trackers.identity
+
+        def lists(*given: Any, **named: Any) -> Any:  # most fetches never load this call
+            return trackers.publisher_lists(*given, **named)
+
         return None if credentials is None else Verification(credentials, user_state(), lists)
 
 

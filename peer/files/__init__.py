@@ -49,7 +49,7 @@ These modules share:
    :mod:`.shareable` refuses what cannot be shared, and :mod:`.mistakes` warns of what is rarely
    meant.
 2. :mod:`.scan` makes the manifest, and :mod:`.hash_cache` keeps the hashes for the next scan.
-   :mod:`.changes` finds out later whether the path still matches.
+   :mod:`.scanned` has the result. :mod:`.changes` finds out later whether the path still matches.
 3. :mod:`.shared_files` reads pieces for other peers. :mod:`.changing_files` does so while people
    edit the files, and asks :mod:`.exclusions` whether an ignore file has changed.
 

@@ -26,9 +26,9 @@ from typing import TYPE_CHECKING, BinaryIO, Final
 from peer.content.manifest import Kind, Manifest
 from peer.files import failpoints
 from peer.files.destination import check_at_the_end, exists, is_directory, is_vacant
+from peer.files.final_name import give_name
 from peer.files.kept_rights import KeptRights, give_on, warn_of_lost_access
 from peer.files.leftovers import name_for_replaced, remove_leftovers
-from peer.files.merging import deliver
 from peer.files.mounts import syncs_as_a_whole
 from peer.files.open_files import sync_name, sync_open, sync_path
 from peer.files.partial import Partial
@@ -210,6 +210,11 @@ class Delivery:
         changes, by_file = self.changes, self._by_file
         if self._written is None:
             by_file |= self._live is not None and changes is None and is_directory(final)
+        if self._written is None and not self._update:
+            left = give_name(source, final, update=False, by_file=by_file)
+        elif self._written is None:
+            with LATE_IMPORT:
+                from peer.files.merging import deliver  # only an update merges
             left = deliver(
                 *(source, final, self._include),
                 update=self._update,

@@ -31,6 +31,7 @@ from peer.files.hash_cache import stamps_of
 from peer.files.missing import NoSuchPath
 from peer.files.mistakes import IGNORE_FILE
 from peer.files.mounts import type_name
+from peer.files.scanned import SourceFile as SourceFile
 from peer.files.selection import Selection
 from peer.files.shareable import check_empty
 from tracker_raft.errors import BadRequest, LocalError, P2PError, TooLarge
@@ -44,50 +45,6 @@ if TYPE_CHECKING:
 SUSPECTS_SHOWN_MAX = 5
 
 _log = logging.getLogger(__name__)
-
-
-@dataclass(slots=True)
-class SourceFile:
-    """A file on this machine, and its state when it was hashed."""
-
-    path: str
-    size: int
-    mtime_ns: int | None
-    """The file's modification time when it was hashed. If it is None, the first :meth:`check` sets
-    it."""
-    stamps: bytes | None = None
-    """The file's size, times, inode and device when it was hashed
-    (:func:`peer.files.hash_cache.stamps_of`). If it is None, the first :meth:`check` sets it."""
-    linked: bool = False
-    """Whether the file was reached through a symbolic link when it was shared."""
-
-    @property
-    def flags(self) -> int:
-        """The ``os.open`` flags for the file. A link or pipe that has replaced it is neither
-        followed nor waited for."""
-        flags = os.O_RDONLY | os.O_CLOEXEC | os.O_NONBLOCK | os.O_NOCTTY
-        return flags if self.linked else flags | os.O_NOFOLLOW
-
-    def check(self, found: os.stat_result) -> None:
-        """Raise :class:`LocalError` if ``found`` is not the status of the file as it was hashed.
-
-        Device and inode must match, so that no link can lead to another file. So must the change
-        time, which no program can set back.
-        """
-        if self.mtime_ns is None:
-            self.mtime_ns = found.st_mtime_ns
-        if self.stamps is None:
-            self.stamps = stamps_of(found)
-        if found.st_size != self.size or found.st_mtime_ns != self.mtime_ns:
-            before = f"; it had {self.size}"
-            if found.st_size == self.size:
-                before = " as before, and was written to since"
-            raise LocalError(f"{self.path} changed: it has {found.st_size} bytes{before}")
-        if stamps_of(found) != self.stamps:
-            raise LocalError(
-                f"{self.path} changed under its old size and time: it is another file, or was "
-                f"written or renamed since"
-            )
 
 
 class ListedFile(NamedTuple):  # faster to create than a dataclass; there may be a million

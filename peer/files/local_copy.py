@@ -15,13 +15,14 @@ from peer.content.manifest import Manifest, content_id
 from peer.files.destination import part_path
 from peer.files.leftovers import existing_partial
 from peer.files.partial import is_held, remove_left
-from peer.files.scan import Scanned, scan, scan_without_times
+from peer.files.scanned import Scanned
 from peer.files.volume import Volume, volume_at
 from peer.progress import Fetched, Progress
 from tracker_raft.errors import LocalError, P2PError
 from tracker_raft.protocol.commands import ContentId, FileRecord
 from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system import real_time as time
+from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 if TYPE_CHECKING:
     from peer.files.inventory import Inventory
@@ -91,8 +92,10 @@ class LocalCopy:
                 return None  # the size tells, without reading it
             if not path.exists() or (self.inventory and self.inventory.has_other(self.content)):
                 return None
+            with LATE_IMPORT:
+                from peer.files.scan import scan, scan_without_times  # most destinations are new
             try:
-                return self._scan_untouched()
+                return self._scan_untouched(scan)
             except LocalError:
                 if self.stopped() or self._volume().is_plain:
                     raise
@@ -101,7 +104,7 @@ class LocalCopy:
         except (OSError, P2PError):
             return None  # what cannot be read or shared is no content
 
-    def _scan_untouched(self) -> Scanned | None:
+    def _scan_untouched(self, scan: Callable[..., Scanned]) -> Scanned | None:
         for _ in range(SCANS_MAX):
             if self.inventory is None:
                 scanned = scan(self.path, piece_bytes=self._piece_bytes, progress=self._hashed)

@@ -31,7 +31,7 @@ from peer.content.manifest import FileEntry, Manifest
 from peer.content.pieces import Span
 from peer.content.ranges import Ranges
 from peer.files.holes import next_data
-from peer.files.scan import SourceFile
+from peer.files.scanned import SourceFile
 from peer.support.file_buffer import file_buffer
 from peer.tasks.parallel import in_parallel
 from tracker_raft.support.structs import dataclass

@@ -28,7 +28,9 @@ from peer.files import hash_cache
 from peer.files.hash_cache import CONTENT_BYTES_MIN, HashCache
 from peer.files.holes import is_hole, zero_hash
 from peer.files.listing import Listing, absolute, list_path
-from peer.files.listing import SourceFile as SourceFile
+from peer.files.scanned import HashProgress as HashProgress
+from peer.files.scanned import Scanned as Scanned
+from peer.files.scanned import SourceFile as SourceFile
 from peer.files.shareable import check_manifest_size
 from peer.support.file_buffer import file_buffer
 from peer.tasks.parallel import in_parallel
@@ -41,22 +43,9 @@ SLICE_BYTES = 16 * 1024 * 1024
 """The number of bytes that one task hashes. Small files are combined to about this size."""
 SLICE_FILES = 256
 
-HashProgress = Callable[[int, int], object]
-"""A callback that gets the hashed and the total bytes. It is called from any thread, one call at a
-time."""
 KnownHashes = Callable[[str, bytes, int], bytes | None]
 """A function that gets a file's path in the tree, its stamps and the piece size. It returns the
 joined piece hashes of that file, or None if it must be read."""
-
-
-@dataclass(frozen=True, slots=True)
-class Scanned:
-    """A manifest, with the source of each of its files in the same order."""
-
-    manifest: Manifest
-    sources: tuple[SourceFile, ...]
-    encoded: bytes | None = None
-    """The encoded manifest, if available."""
 
 
 def scan(

@@ -16,7 +16,7 @@ from peer.content.pieces import Span
 from peer.content.ranges import Ranges
 from peer.files.hash_cache import stamps_of
 from peer.files.open_files import OpenFiles, fill
-from peer.files.scan import Scanned, SourceFile
+from peer.files.scanned import Scanned, SourceFile
 from tracker_raft.errors import Busy, Damaged, LocalError, P2PError
 from tracker_raft.support.system.descriptors import SHORT
 

@@ -72,9 +72,8 @@ from peer.files.resume import (
     pieces_below,
     pieces_in_partial,
 )
-from peer.files.scan import Scanned, SourceFile
+from peer.files.scanned import Scanned, SourceFile
 from peer.files.shared_files import Movable
-from peer.files.staging import copy_staged, staged_partial
 from peer.files.touches import Touches, has_coarse_time
 from peer.files.verification import count_damaged
 from peer.files.volume import NO_ROOM, volume_at
@@ -198,6 +197,8 @@ class PieceFiles(Movable):
         self._touches = Touches(len(manifest.files), self.arriving.size)
         self.zeros = ZeroPieces(manifest, self.arriving.files)
         if not volume.writes_in_place:
+            with LATE_IMPORT:
+                from peer.files.staging import staged_partial  # few volumes need it
             self._partial = staged_partial(destination, content, manifest, self.arriving)
         self._is_staged = self._partial is not self._target
         is_moved_remotely = self._tree and not volume.is_plain and not self._is_staged
@@ -454,6 +455,8 @@ class PieceFiles(Movable):
                 self._verify(verifying)
                 if self._is_staged:
                     files = (self.manifest.files[file] for file in self.arriving.files)
+                    with LATE_IMPORT:
+                        from peer.files.staging import copy_staged
                     copy_staged(self._partial, self._target, files, verifying)
                 self._deliver(confirm, verifying)
         except PartialChanged:

@@ -19,7 +19,7 @@ from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from tracker_raft.support.system.write_watch import WriteWatch
+from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 WATCHED_BYTES_MIN = 32 * 1024 * 1024
 """The smallest content whose files are watched with inotify. A smaller content is written in less
@@ -38,7 +38,11 @@ class Touches:
         self._sizes: dict[int, int] = {}
         self._writers = Counter[int]()
         self._doubted: set[int] = set()
-        self._watch = WriteWatch() if content_bytes >= WATCHED_BYTES_MIN else None
+        self._watch = None
+        if content_bytes >= WATCHED_BYTES_MIN:
+            with LATE_IMPORT:
+                from tracker_raft.support.system.write_watch import WriteWatch
+            self._watch = WriteWatch()
         self._lock = threading.Lock()
 
     def note(self, file: int, status: os.stat_result) -> None:

@@ -10,17 +10,16 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, cast
 
+import tracker_raft.client
 from peer.fetching.calls import PeerCalls, ends_at_close
 from peer.fetching.cancelling import cancellable
 from peer.fetching.resolver import Resolved
-from peer.files.selection import Selection
 from peer.fleet.fetching.bad_releases import has_halted
 from peer.fleet.fetching.host import Host
 from peer.progress import Progress
 from peer.tasks import Cancel
 from peer.tasks.foreign import cancelled_by
 from tracker_raft.client.references import Reference, reference_of
-from tracker_raft.fleet.client.calls.copies import VersionCopies
 from tracker_raft.protocol.commands import FileRecord
 from tracker_raft.protocol.meta import Meta
 from tracker_raft.settings import Settings
@@ -64,7 +63,7 @@ class FleetCalls(PeerCalls):
         remove: str | Sequence[str] = (),
         expect: int | None = None,
         replace: bool = False,
-        progress: Callable[[VersionCopies], object] | None = None,
+        progress: Callable[[tracker_raft.client.VersionCopies], object] | None = None,
         deadline_s: Duration | None = None,
         cancel: threading.Event | None = None,
     ) -> Pushed:
@@ -127,6 +126,7 @@ class FleetCalls(PeerCalls):
             ...     one.push("model.bin", "models/c", tag="stable", meta={"step": 120})
         """
         with LATE_IMPORT:
+            from peer.files.selection import Selection
             from peer.fleet.pushing import Push, PushRequest  # most programs push nothing
             from peer.fleet.pushing.request import default_name, path_of
         base = None if base is None else reference_of(base)

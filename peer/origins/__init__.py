@@ -37,5 +37,5 @@ takes part in reading it.
   has only an origin for them. These and :mod:`known` load no HTTP library.
 * :mod:`calls`: the methods that origins add to :class:`peer.Peer`.
 * :mod:`pushing`: publishes the files at a URL; :mod:`api` has its functions, and :mod:`cli` the
-  command ``publish``.
+  command ``publish``. :mod:`cli_names` has what ``ls`` and ``rm`` do with bound names.
 """

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from peer.content.manifest import Manifest
 from peer.fetching.calls import PeerCalls, ends_at_close
 from peer.fetching.cancelling import cancellable
-from peer.files import scan
+from peer.files.scanned import Scanned
 from peer.origins.source import OriginSource
 from peer.transfer.download.downloader import Download, DownloadOptions
 from peer.transfer.download.request import FetchRequest
@@ -53,7 +53,7 @@ class OriginCalls(PeerCalls):
         self,
         name: str,
         read: Read,
-        scanned: scan.Scanned,
+        scanned: Scanned,
         on_withdrawn: Callable[[str], object] | None = None,
     ) -> None:
         """Serve the files that were read from an origin, which now lie at ``scanned``, and publish

@@ -15,10 +15,9 @@ import os
 import select
 import sys
 from pathlib import Path, PurePath
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import click
-from click.shell_completion import CompletionItem
 
 from tracker_raft.config import ID_RULE, NODE_ID, Address
 from tracker_raft.errors import (
@@ -31,7 +30,6 @@ from tracker_raft.errors import (
     P2PError,
     Removed,
 )
-from tracker_raft.origins.protocol.placed_repos import placed_prefix
 from tracker_raft.protocol.commands import NAME_BYTES_MAX, check_text
 from tracker_raft.protocol.plain_words import reworded
 from tracker_raft.protocol.revocation import is_revocation
@@ -48,6 +46,9 @@ from tracker_raft.support.system.readiness import SOCKET_ENV
 from tracker_raft.support.system.streams import as_text
 from tracker_raft.support.system.user_dirs import APP as APP
 from tracker_raft.support.system.user_dirs import NO_HOME, STATE_DIR_ENV, user_state
+
+if TYPE_CHECKING:
+    from click.shell_completion import CompletionItem
 
 TRACEBACK_ENV = "P2P_TRACEBACK"
 JSON_WANTED = f"{__name__}.json"
@@ -221,7 +222,12 @@ def check_no_path(text: str) -> None:
 
 def prefix_argument(ctx: click.Context, param: click.Parameter, value: str) -> str:
     """Check an argument PREFIX. Raises :class:`click.UsageError` if no name can start with it."""
-    value = placed_prefix(as_text(value))
+    if "://" in (value := as_text(value)):
+        from tracker_raft.origins.protocol.placed_repos import (
+            placed_prefix,  # few prefixes are URLs
+        )
+
+        value = placed_prefix(value)
     try:
         check_text("PREFIX", value, NAME_BYTES_MAX)
     except BadRequest as error:
@@ -252,6 +258,8 @@ class GivenPath(click.ParamType):  # type: ignore[type-arg]  # no generic before
     def shell_complete(
         self, ctx: click.Context, param: click.Parameter, incomplete: str
     ) -> list[CompletionItem]:
+        from click.shell_completion import CompletionItem  # only completion needs it
+
         return [CompletionItem(incomplete, type="file")]
 
 

@@ -15,8 +15,8 @@ Modules, in reading order
 -------------------------
 1. :mod:`.tracker_client` has the class that programs use, and :mod:`.results` what it returns.
    :mod:`.tracker_status` has the keys of a status, and :mod:`.async_client` the class for asyncio.
-2. :mod:`.calls` has its methods, grouped by subject. :mod:`.decoding` turns their replies into
-   results.
+2. :mod:`.calls` has its methods, grouped by subject. :mod:`.other_calls` loads most subjects at
+   their first use. :mod:`.decoding` turns their replies into results.
 3. :mod:`.transport` brings a call to a live tracker.
 4. :mod:`.trust` signs writes, verifies who signed a name, and renews the client's certificate.
 

@@ -39,19 +39,12 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Protocol, Self, TypeAlias, cast, runtime_checkable
 
-from tracker_raft.client.calls import leadership
 from tracker_raft.client.calls.arguments import LevelOrWord, address_of, lookup_of
-from tracker_raft.client.calls.authorities import AuthorityCalls
-from tracker_raft.client.calls.introduction import IntroductionCalls
-from tracker_raft.client.calls.invitations import InvitingCalls
-from tracker_raft.client.calls.membership import MemberCalls
 from tracker_raft.client.calls.pages import name_cursor, pages
-from tracker_raft.client.calls.publishing import PublishingCalls
-from tracker_raft.client.calls.retention import RetentionCalls
 from tracker_raft.client.calls.swarm import SwarmCalls
-from tracker_raft.client.calls.users import UserCalls
 from tracker_raft.client.calls.watch import Watch, Watches
 from tracker_raft.client.decoding import Files, read_key, read_reply
+from tracker_raft.client.other_calls import OtherCalls
 from tracker_raft.client.references import Reference, check_prefix, colon_hint, reference_of
 from tracker_raft.client.results import Page
 from tracker_raft.client.transport.call import Reply
@@ -60,18 +53,10 @@ from tracker_raft.client.transport.dial import TlsClient
 from tracker_raft.client.transport.requester import Requester
 from tracker_raft.client.trust.addresses import SavedTrackers
 from tracker_raft.client.trust.renewing import CertificateRenewal
-from tracker_raft.client.trust.signed_writes import Write
 from tracker_raft.config import Address, ClientConfig
 from tracker_raft.errors import BadArgument, BadRequest, NotFound
-from tracker_raft.fleet.client.calls.copies import CopyCalls
-from tracker_raft.fleet.client.calls.placements import PlacementCalls
-from tracker_raft.fleet.client.calls.releases import ReleaseCalls
-from tracker_raft.fleet.client.calls.staging import PushSigner, StagingCalls
-from tracker_raft.fleet.client.calls.steering import SteeringCalls
-from tracker_raft.fleet.client.calls.turns import TurnCalls
 from tracker_raft.identity.credentials import Credentials
 from tracker_raft.identity.tickets import Tickets
-from tracker_raft.origins.client import OriginCalls
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.changes import place_of
 from tracker_raft.protocol.commands import FileRecord, Level, Operation, content_bytes
@@ -85,9 +70,11 @@ from tracker_raft.support.arguments import (
 from tracker_raft.support.member_groups import grouped
 from tracker_raft.support.net import cooperative
 from tracker_raft.support.system import real_time as time
+from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 if TYPE_CHECKING:
     from tracker_raft.client.tracker_status import TrackerStatus
+    from tracker_raft.client.trust.signed_writes import Write
 else:
     TrackerStatus = dict[str, Any]  # no command pays for building the TypedDicts
 
@@ -97,7 +84,7 @@ limit of a frame."""
 
 _CONNECTED = {
     *("identity", "tickets", "_clock", "_requester"),
-    *("_signed", "_push_signer", "_renewal", "_watches"),
+    *("_signer", "_renewal", "_watches"),
 }
 """The attributes that an unpickled client makes anew."""
 
@@ -151,6 +138,20 @@ def addresses_and_identity(
     return trackers.endpoints, identity or (NO_IDENTITY if own is None else own.directory)
 
 
+class _Signer:
+    """Gives what signs the writes of a client with an identity, or else None. It is made at the
+    first write, because many programs only read."""
+
+    def __get__(self, client: TrackerClient | None, owner: type | None = None) -> Any:
+        if client is None or client.identity is None:
+            return None
+        if "_signer" not in vars(client):
+            with LATE_IMPORT:
+                from tracker_raft.fleet.client.push_signer import PushSigner
+            vars(client).setdefault("_signer", PushSigner(client.identity, client.call))
+        return vars(client)["_signer"]
+
+
 @grouped(
     {
         "Names and versions": "list lookup_all publish publish_many retention set_retention",
@@ -176,23 +177,7 @@ def addresses_and_identity(
     "held_copies report_copies report_failures release_copies",
 )
 @checked_methods
-class TrackerClient(
-    PublishingCalls,
-    SwarmCalls,
-    MemberCalls,
-    RetentionCalls,
-    InvitingCalls,
-    AuthorityCalls,
-    IntroductionCalls,
-    OriginCalls,
-    UserCalls,
-    PlacementCalls,
-    TurnCalls,
-    CopyCalls,
-    StagingCalls,
-    SteeringCalls,
-    ReleaseCalls,
-):
+class TrackerClient(SwarmCalls, OtherCalls):
     """A client of a tracker cluster. It fails over to any live tracker.
 
     Applications use these calls::
@@ -251,6 +236,8 @@ class TrackerClient(
     """The time-outs and retries of this client."""
     identity: Credentials | None
     tickets: Tickets | None
+    if not TYPE_CHECKING:  # the classes of the calls declare their types
+        _signed = _push_signer = _Signer()
     _selecting: tuple[str, ...] = ()
     """The options that the commands in its errors get; see :func:`selecting`."""
 
@@ -288,8 +275,6 @@ class TrackerClient(
         self._requester = Requester(
             given, self.config, random or random_module.Random(), clock, tls
         )
-        signer = None if self.identity is None else PushSigner(self.identity, self.call)
-        self._signed = self._push_signer = signer
         self._renewal = None
         self.tickets = None
         """The tickets (:mod:`tracker_raft.identity.tickets`) that admit this client to other peers,
@@ -590,6 +575,8 @@ class TrackerClient(
         Raises :class:`BadRequest` if ``to`` is not another member, :class:`NoLeader` if there is no
         leader, :class:`Unavailable` if the transfer failed; then the old leader continues.
         """
+        with LATE_IMPORT:
+            from tracker_raft.client.calls import leadership  # only operators need it
         return leadership.transfer(self._requester, to, self._deadline(deadline_s))
 
     def call(

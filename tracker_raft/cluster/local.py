@@ -21,7 +21,7 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any, ParamSpec, Self, TypeVar
 
-from tracker_raft.client.calls.membership import CHANGE_S
+from tracker_raft.client.calls.arguments import CHANGE_S
 from tracker_raft.cluster import listening, ports, status, targets
 from tracker_raft.cluster.launch import (
     NODE_COMMAND,

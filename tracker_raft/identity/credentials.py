@@ -61,6 +61,8 @@ DIRECTORY = "identity"
 """The name of the directory of credentials. It is in the data directory of a tracker, or beside a
 user's settings file."""
 KEY, CERTIFICATE, ADDRESSES = "key.pem", "certificate.pem", "trackers.txt"
+ADDRESSES_MAX = 16
+"""The most addresses of trackers that are saved, or given in a join token."""
 FORMER = "former.txt"
 FORMER_MAX = 32
 """The most replaced certificate authorities whose hashes are remembered."""

@@ -19,13 +19,13 @@ from typing import Self
 
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest
+from tracker_raft.identity.credentials import ADDRESSES_MAX as ADDRESSES_MAX
 from tracker_raft.identity.signer_trust import SignerTrust
 from tracker_raft.protocol.access import LINE_CHARS_MAX as LINE_CHARS_MAX
 from tracker_raft.support.structs import dataclass
 
 SCHEME = "p2p+join://"
 SECRET_BYTES = 20
-ADDRESSES_MAX = 16
 TEXT_CHARS_MAX = 4 * LINE_CHARS_MAX
 """The longest text in which a join token is looked for, including what was pasted around it."""
 _BREAKS = re.compile(r"\\\r?\n|[\s\ufeff\u200b\u00ad]")

@@ -13,7 +13,6 @@ files. The operator keeps the same key: it owns namespaces, and the audit trail 
 
 from __future__ import annotations
 
-import getpass
 import logging
 import os
 import re
@@ -28,6 +27,7 @@ from tracker_raft.identity import credentials
 from tracker_raft.identity.credentials import Credentials, Trust
 from tracker_raft.identity.locking import locked
 from tracker_raft.identity.principal import AccessRole
+from tracker_raft.support.system.late_imports import LATE_IMPORT
 from tracker_raft.support.system.own_files import make_directories, require_own_directory
 from tracker_raft.support.system.this_machine import host_name
 from tracker_raft.support.system.user_dirs import APP, user_state
@@ -111,6 +111,8 @@ def own_name() -> str:
     """A name for this user in certificates: user and host."""
     user = "user"
     with suppress(OSError, KeyError):  # no entry in passwd
+        with LATE_IMPORT:
+            import getpass  # only a new certificate needs it
         user = getpass.getuser()
     host = host_name().partition(".")[0]
     return re.sub(r"[^A-Za-z0-9._-]", "-", f"{user}-{host}").lstrip("._-")[:63] or "user"

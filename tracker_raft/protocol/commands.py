@@ -12,8 +12,8 @@ hold the fields of the operation only. The other keys of a request (``id``, ``se
 Writes go through the log and need a request session, except ``open_session`` itself. Reads name a
 consistency level.
 
-This module imports the operations that every client uses. It takes any other name from
-:mod:`tracker_raft.protocol.operation_list`, which it loads at that moment.
+This module imports the operations that every client uses. It loads the others when one is first
+used: those of the core, and then :mod:`tracker_raft.protocol.operation_list`, which has all.
 
 An operation checks its fields when it is made, so every instance is valid. Unknown keys are
 ignored; unknown operations are refused.
@@ -23,10 +23,10 @@ ignored; unknown operations are refused.
 
 from __future__ import annotations
 
+from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
 from tracker_raft.protocol.access import *
-from tracker_raft.protocol.batches import *
 from tracker_raft.protocol.fields import *
 from tracker_raft.protocol.fields import brief as brief
 from tracker_raft.protocol.files import *
@@ -36,17 +36,15 @@ from tracker_raft.protocol.operation import Operation as Operation
 from tracker_raft.protocol.operation import names_written as names_written
 from tracker_raft.protocol.publishers import *
 from tracker_raft.protocol.records import *
-from tracker_raft.protocol.retention import *
 from tracker_raft.protocol.role_requests import *
 from tracker_raft.protocol.sessions import *
 from tracker_raft.protocol.swarm import *
-from tracker_raft.protocol.trackers import *
-from tracker_raft.protocol.write_queue import *
 from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 if TYPE_CHECKING:
     from tracker_raft.protocol.operation_list import *
 else:
+    _SOURCES = "trackers", "write_queue", "retention", "batches", "operation_list"
 
     def _all_names() -> dict[str, Any]:
         with LATE_IMPORT:
@@ -56,10 +54,12 @@ else:
     def __getattr__(name: str) -> Any:
         if name == "__all__":
             return [*_all_names()]
-        if name[:1] == "_" or name not in (names := _all_names()):
-            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-        globals()[name] = names[name]
-        return names[name]
+        for source in () if name[:1] == "_" else _SOURCES:
+            with LATE_IMPORT:
+                names = vars(import_module(f"{__package__}.{source}"))
+            if name in names:
+                return globals().setdefault(name, names[name])
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
 
     def __dir__() -> list[str]:
         return sorted({*globals(), *_all_names()})

@@ -14,7 +14,7 @@ These modules keep the public API strict and compatible:
   result.
 * :mod:`.values` parses sizes, rates and durations as people type them.
   :mod:`.address` parses addresses, :mod:`.labels` parses labels, and :mod:`.checks` checks text.
-* :mod:`.exports` imports a public name at its first use.
+* :mod:`.exports` imports a public name at its first use, and :mod:`.late_members` a method.
 * :mod:`.member_groups` sorts the members of a class by task, for ``help()`` and the reference.
 * :mod:`.deprecated` keeps former names working, and :mod:`.former_modules` former module paths.
 * :mod:`.as_json` turns results into JSON.

@@ -11,7 +11,7 @@ from functools import partial
 from itertools import accumulate, pairwise
 from pathlib import Path
 
-from peer.files.scan import Scanned, SourceFile
+from peer.files.scanned import Scanned, SourceFile
 from peer.files.shared_files import Content
 from tracker_raft.errors import P2PError
 from tracker_raft.support.system import syscalls

@@ -42,7 +42,7 @@ from peer.files.destination import (
 )
 from peer.files.leftovers import Relay
 from peer.files.resume import LocalPieces, RepairablePieces, manifest_to_repair
-from peer.files.scan import Scanned
+from peer.files.scanned import Scanned
 from peer.files.store import PieceFiles
 from peer.files.writeback import STEP_BYTES, write_back
 from peer.limits import PeerLimits

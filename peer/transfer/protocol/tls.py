@@ -49,7 +49,7 @@ class PeerTls:
         self._credentials = credentials
         self._pieces = pieces
         self.tickets = tickets or Tickets(credentials.principal)
-        credentials.client(*EVERYBODY)
+        credentials.client(*EVERYBODY, offers=offers(False))  # the one that most connections use
 
     def _offers(self, channel: Channel, *, accepted: bool) -> tuple[str, ...]:
         """Return the ALPN protocols to offer, which say whether the connection may continue

@@ -6,7 +6,7 @@ from contextlib import ExitStack
 import pytest
 
 from peer.fleet.agent.shared_layers import LEFT_OUT, OPEN, sharing_problem
-from peer.origins.cli import origin_row
+from peer.origins.cli_names import origin_row
 from tracker_raft import TrackerClient
 from tracker_raft.client.trust.joining import join_cluster
 from tracker_raft.cluster import Cluster

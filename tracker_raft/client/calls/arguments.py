@@ -19,6 +19,8 @@ from tracker_raft.support.arguments import (
 )
 
 LevelOrWord: TypeAlias = Level | Literal["linearizable", "session", "local"]
+CHANGE_S = 60.0
+"""The default deadline of a membership change, including the time for a new node to catch up."""
 
 
 class _Omitted(str):

@@ -11,6 +11,7 @@ from dataclasses import field
 from typing import Any
 
 from tracker_raft.client.calls.access import all_keys
+from tracker_raft.client.calls.arguments import CHANGE_S as CHANGE_S
 from tracker_raft.client.calls.arguments import address_of
 from tracker_raft.client.calls.leadership import (
     AGAIN,
@@ -34,8 +35,6 @@ from tracker_raft.support.arguments import (
 from tracker_raft.support.as_json import AsJson
 from tracker_raft.support.structs import dataclass
 
-CHANGE_S = 60.0
-"""The default deadline of a membership change, including the time for a new node to catch up."""
 ATTEMPT_S = 2.0
 """How long the leader may take to answer one request for a membership change."""
 NOTICE_S = 3.0

@@ -17,8 +17,7 @@ from contextlib import suppress
 
 from tracker_raft.config import Address
 from tracker_raft.errors import P2PError
-from tracker_raft.identity.credentials import Credentials
-from tracker_raft.identity.join_line import ADDRESSES_MAX
+from tracker_raft.identity.credentials import ADDRESSES_MAX, Credentials
 from tracker_raft.identity.principal import AccessRole
 
 _log = logging.getLogger(__name__)

@@ -1,8 +1,9 @@
 """The fleet's methods of :class:`~tracker_raft.TrackerClient`, and what judges their replies.
 
-:mod:`.calls` has the methods, and :mod:`.results` what they return. The other modules serve them
-and the commands:
+:mod:`.calls` has the methods, and :mod:`.results` and :mod:`.release` what they return. The other
+modules serve them and the commands:
 
+* :mod:`.push_signer` signs the steps of a push.
 * :mod:`.waiting` waits for a rollout. :mod:`.rollout_wait` decides when that wait ends, and
   :mod:`.old_failures` which failures predate it.
 * :mod:`.undo` decides to which version a rollout can go back.

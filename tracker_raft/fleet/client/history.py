@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import TypeAlias
 
-from tracker_raft.fleet.client.results import Release
+from tracker_raft.fleet.client.release import Release
 from tracker_raft.fleet.protocol.releases import ReleaseState
 from tracker_raft.protocol.commands import FileRecord
 from tracker_raft.support.output.escape import shown

@@ -3,22 +3,20 @@
 from __future__ import annotations
 
 from dataclasses import field
-from datetime import UTC, datetime
 from functools import partial
 from typing import Any, Self
 
 from tracker_raft.client.decoding import NOT_SENT, Seconds, decode, decode_key, is_true, sent_as
+from tracker_raft.fleet.client.release import Release as Release
 from tracker_raft.fleet.protocol.agents import AgentState, check_labels, parse_labels
 from tracker_raft.fleet.protocol.failure_codes import FailureCode, is_caused_by
 from tracker_raft.fleet.protocol.placements import RolloutState
 from tracker_raft.fleet.protocol.presence import NO_WORKERS, ServerReport
-from tracker_raft.fleet.protocol.releases import ReleaseState
 from tracker_raft.fleet.protocol.turns import SwitchState
 from tracker_raft.protocol.commands import (
     FileRecord,
 )
-from tracker_raft.protocol.fields import check_content, check_int, check_peer
-from tracker_raft.protocol.records import PUBLISHED_MS_MAX
+from tracker_raft.protocol.fields import check_content, check_peer
 from tracker_raft.support.as_json import AsJson
 from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system.late_imports import LATE_IMPORT
@@ -148,42 +146,6 @@ class SwitchFailure(AsJson):
     message: str
     previous: int = field(default=0, metadata=sent_as(required=True))
     """The version that the host returned to, or 0 for none."""
-
-
-def _time_ms(value: object) -> int:
-    return check_int("time_ms", value, 0, PUBLISHED_MS_MAX)
-
-
-@dataclass(frozen=True, slots=True)
-class Release(AsJson):
-    """One period in which a placed reference named one version. It needs cluster version 7."""
-
-    number: int
-    """The sequence number of this release among those of its reference."""
-    version: int
-    state: ReleaseState
-    time_ms: int = field(default=0, metadata=sent_as(read=_time_ms))
-    """When the release began, in milliseconds since 1970, or 0 if that is unknown."""
-    by: str = ""
-    """The user who made the release, or empty text if that is unknown."""
-    back: bool = False
-    """Whether this release is a rollback to an earlier complete release."""
-    proven: bool = False
-    """Whether a host's switch command has succeeded with this release."""
-    host: str = ""
-    """The host on which the release failed first. It is empty if the release has not failed."""
-    message: str = ""
-    """Why the release failed on :attr:`host`."""
-    was_complete: bool = False
-    """Whether the release had completed before it was undone, or before its first server came."""
-
-    def __repr__(self) -> str:
-        return f"<Release {self.number} of v{self.version}: {self.state.value}>"
-
-    @property
-    def released_at(self) -> datetime | None:
-        """When the release began, as a date in UTC, or None if that is unknown."""
-        return datetime.fromtimestamp(self.time_ms / 1000, UTC) if self.time_ms else None
 
 
 @dataclass(frozen=True, slots=True)

@@ -16,6 +16,7 @@ from peer.files import final_name, touches
 from peer.files import store as store_module
 from peer.files.partial import PartialChanged
 from peer.files.scan import scan
+from tracker_raft.support.system.write_watch import WriteWatch
 
 NOBODY = 65534
 
@@ -176,7 +177,7 @@ def test_files_without_reliable_signs_are_hashed_again(tmp_path, monkeypatch, la
     monkeypatch.setattr(touches, "WATCHED_BYTES_MIN", 0)
     monkeypatch.setattr(store_module, "has_coarse_time", lambda status: lacks == "a fine clock")
     if lacks == "a watch":
-        monkeypatch.setattr(touches.WriteWatch, "add", lambda *_: False)
+        monkeypatch.setattr(WriteWatch, "add", lambda *_: False)
     scanned = make_tree(tmp_path / "source")
     store = store_for(scanned, tmp_path / "copy")
     fill(store, scanned)

@@ -6,5 +6,6 @@
 * Rollouts: :mod:`.turns` asks for the permission to switch, and :mod:`.steering` skips a host or
   goes back. :mod:`.releases` reads their history.
 
-Every client loads these modules. So they import the logic of waits and undos at its first use.
+A client loads each module at the first use of its methods. Those import the logic of waits and
+undos when they need it.
 """

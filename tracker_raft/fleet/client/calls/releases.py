@@ -12,11 +12,11 @@ from tracker_raft.client.features import if_supported
 from tracker_raft.client.references import Reference, reference_of
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Deadline
-from tracker_raft.fleet.client.results import Release
+from tracker_raft.fleet.client.release import Release
 from tracker_raft.fleet.protocol.releases import ReadReleases
-from tracker_raft.origins.protocol.placed_repos import placed_name
 from tracker_raft.protocol.commands import Level, Operation, split_reference
 from tracker_raft.support.arguments import Duration
+from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 
 class ReleaseCalls:
@@ -54,7 +54,10 @@ class ReleaseCalls:
             >>> for reference, releases in client.releases("models/a").items():
             ...     print(reference, [(one.version, one.state) for one in releases])
         """
-        name = placed_name(reference_of(name))
+        if "://" in (name := reference_of(name)):
+            with LATE_IMPORT:
+                from tracker_raft.origins.protocol.placed_repos import placed_name
+            name = placed_name(name)
         bare = split_reference(name)[0]
         found = self._read_releases({"name": bare}, level, deadline_s)
         return {one: releases for one, releases in found.items() if name in (bare, one)}

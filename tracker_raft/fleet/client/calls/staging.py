@@ -5,16 +5,16 @@ from __future__ import annotations
 import logging
 import secrets
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import field, replace
+from dataclasses import field
 from typing import Any, Final
 
 from tracker_raft.client.calls.arguments import OMITTED, milliseconds, narrowing
 from tracker_raft.client.decoding import decode, decode_key, read_key, read_reply, sent_as
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Deadline
-from tracker_raft.client.trust.signed_writes import SignedWrites
 from tracker_raft.errors import Conflict, P2PError
 from tracker_raft.fleet.client.calls.placements import ordered_selector
+from tracker_raft.fleet.client.push_signer import PushSigner
 from tracker_raft.fleet.protocol.agents import STAGE_LEASE_MS
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.commands import (
@@ -26,7 +26,6 @@ from tracker_raft.protocol.commands import (
     content_bytes,
 )
 from tracker_raft.protocol.meta import NO_META, Meta, given_meta, meta_text
-from tracker_raft.protocol.signatures import STAGED_AT_MS
 from tracker_raft.support.arguments import (
     Duration,
     Selector,
@@ -74,22 +73,6 @@ class Committed(AsJson):
     """Whether the bare name points at this version. False means that it points at a push that began
     later."""
     created: bool
-
-
-class PushSigner(SignedWrites):
-    """Signs the stage and commit steps of a push, in addition to ordinary writes."""
-
-    def staged(self, plain: commands.Stage, version: int) -> commands.Stage:
-        new = self._new(version, 0)._replace(time_ms=STAGED_AT_MS)
-        return replace(plain, signature=self._sign_version(new, plain.file, plain.meta))
-
-    def committed(
-        self, plain: commands.CommitStage, file: FileRecord, after_ms: int
-    ) -> commands.CommitStage:
-        new = self._new(file.version, after_ms)
-        signature = self._sign_version(new, file, plain.meta)
-        pointers = tuple(self._sign(new, new.pointer(file.name, tag)) for tag in plain.tags)
-        return replace(plain, signature=signature, pointers=pointers)
 
 
 class StagingCalls:
