@@ -115,3 +115,12 @@ def test_a_busy_peer_is_not_absent(
     pool.missed(records[0], time.monotonic(), time.monotonic())
     world.fetch(content, pool=pool)
     assert seen[0] and not any(seen[1:])
+
+
+def test_a_download_whose_peers_answer_does_not_load_the_memory(
+    world: World, pool: PeerPool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    for limit in ("CONNECT_S", "ANSWER_S"):
+        monkeypatch.setattr(budget, limit, LIMIT_S)
+    world.fetch(world.seed(world.random_file(1)), pool=pool)
+    assert pool._absences is None
