@@ -91,7 +91,6 @@ class Entries:
         }
 
     def _member(self, cls: type, name: str, prefix: str) -> str:
-        getattr(cls, name, None)  # a late member then replaces itself
         owners = [base for base in our_bases(cls) if name in declared_in(base)]
         texts = (attribute_docs(one.__module__, one.__qualname__).get(name) for one in owners)
         value, head = inspect.getattr_static(cls, name, None), prefix + name

@@ -404,9 +404,10 @@ def checked_methods(cls: _Class) -> _Class:
     """Apply :func:`checked` to the constructor and to the public methods, also inherited ones."""
     members = {name: one for base in reversed(cls.__mro__) for name, one in vars(base).items()}
     for name, member in members.items():
-        function = member.__func__ if isinstance(member, classmethod) else member
+        # isinstance() would load a late member, which checks its arguments itself.
+        function = member.__func__ if type(member) is classmethod else member
         is_public = name == "__init__" or not name.startswith("_")
-        if is_public and isinstance(function, FunctionType) and not _is_checked(function):
+        if is_public and type(function) is FunctionType and not _is_checked(function):
             wrapper = checked(function)
             setattr(cls, name, wrapper if function is member else classmethod(wrapper))
     return cls

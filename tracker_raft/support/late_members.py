@@ -17,21 +17,36 @@ from tracker_raft.support.system.late_imports import LATE_IMPORT
 _Class = TypeVar("_Class", bound=type)
 
 
-class LateMember:
-    """Stands for a member of the class ``mixin``, and replaces itself when it is looked up."""
+class _LateMember:
+    """Stands for a member of the class ``mixin``, and replaces itself when it is looked up. For
+    code that reads ``vars()`` of the class, it behaves as that member."""
+
+    __slots__ = ("_cls", "_mixin", "_name")
 
     def __init__(self, cls: type, name: str, mixin: str) -> None:
-        self._cls, self._name, self.mixin = cls, name, mixin
+        self._cls, self._name, self._mixin = cls, name, mixin
 
-    def __get__(self, instance: object, owner: type | None = None) -> Any:
-        module, _, name = self.mixin.rpartition(".")
+    def _load(self) -> Any:
+        module, _, name = self._mixin.rpartition(".")
         with LATE_IMPORT:
             member = vars(getattr(import_module(module), name))[self._name]
-        is_method = isinstance(member, FunctionType)
-        if is_method and not self._name.startswith("_"):
+        if isinstance(member, FunctionType) and not self._name.startswith("_"):
             member = checked(member)
-        setattr(self._cls, self._name, member)
-        return member.__get__(instance, owner) if is_method else member
+        if vars(self._cls).get(self._name) is self:  # a program may have put a wrapper there
+            setattr(self._cls, self._name, member)
+        return member
+
+    def __get__(self, instance: object, owner: type | None = None) -> Any:
+        member = self._load()
+        return member.__get__(instance, owner) if isinstance(member, FunctionType) else member
+
+    def __getattribute__(self, name: str) -> Any:
+        if name in ("_cls", "_mixin", "_name", "_load"):
+            return object.__getattribute__(self, name)
+        return getattr(self._load(), name)
+
+    def __call__(self, /, *arguments: object, **named: object) -> Any:
+        return self._load()(*arguments, **named)
 
 
 def late_members(package: str, names: Mapping[str, str]) -> Callable[[_Class], _Class]:
@@ -42,7 +57,7 @@ def late_members(package: str, names: Mapping[str, str]) -> Callable[[_Class], _
     def decorate(cls: _Class) -> _Class:
         for mixin, held in names.items():
             for name in held.split():
-                setattr(cls, name, LateMember(cls, name, f"{package}.{mixin}"))
+                setattr(cls, name, _LateMember(cls, name, f"{package}.{mixin}"))
         return cls
 
     return decorate

@@ -153,11 +153,12 @@ def _dataclass(plain: Any = None, /, **given: bool) -> Any:
 
 
 def _plain_base(cls: type, bases: list[type], options: dict[str, bool]) -> _Declared | None:
-    """Return what the only dataclass among the bases declares, if ``cls`` just adds fields."""
+    """Return what the only dataclass among the bases declares, unless ``cls`` declares one of
+    its names again without a value."""
     base = _DECLARED.get(bases[0]) if len(bases) == 1 else None
     if base is None or base.options["frozen"] != options["frozen"]:
         return None
-    return None if base.kinds.keys() & cls.__annotations__ else base
+    return base if base.kinds.keys() & cls.__annotations__ <= vars(cls).keys() else None
 
 
 def _with_slots(plain: Any, names: list[str]) -> Any:

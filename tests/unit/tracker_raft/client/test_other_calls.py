@@ -1,5 +1,7 @@
 """The methods that a client loads at their first use behave as inherited ones do."""
 
+import functools
+import inspect
 from importlib import import_module
 from unittest import mock
 
@@ -59,6 +61,27 @@ def test_a_patch_knows_the_signature_and_is_undone(client_class):
         with pytest.raises(TypeError):
             client_class().wait()
     assert client_class().wait(1) == 3
+
+
+def test_a_program_can_wrap_each_function_of_each_base(client_class):
+    """Broken: a tracer misses the methods that were not loaded yet."""
+    called = []
+
+    def traced(function):
+        @functools.wraps(function)
+        def call(*arguments):
+            called.append(function.__name__)
+            return function(*arguments)
+
+        return call
+
+    for base in client_class.__mro__:
+        for name, member in [*vars(base).items()]:
+            if inspect.isfunction(member):
+                setattr(base, name, traced(member))
+    assert [client_class().wait(1), client_class().wait(2)] == [3, 4]
+    assert called == ["wait", "wait"]
+    assert [*inspect.signature(client_class().wait).parameters] == ["deadline_s"]
 
 
 def test_a_mock_has_the_methods(client_class):
