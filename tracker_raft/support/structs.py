@@ -26,7 +26,7 @@ _METHODS: Final = {
 _DESCRIPTION: Final = ("__dataclass_fields__", "__dataclass_params__", "__match_args__")
 _FILLED_MAX: Final = 32
 """How many instances of a class a loop fills before ``__init__`` is compiled. Compiling takes as
-long as filling some hundred."""
+long as filling about so many."""
 _PLAIN: Final[Field[Any]] = dataclasses.field()
 _DECLARED: Final[dict[type, _Declared]] = {}
 _USUAL: Final = {
@@ -63,7 +63,9 @@ class _Deferred:
         self._filled = 0
 
     def __get__(self, instance: object, owner: type | None = None) -> Any:
-        if self._name == "__init__" and instance is not None and self._filled < _FILLED_MAX:
+        # inspect.signature passes the class as the instance, and must get the real method.
+        is_new = self._name == "__init__" and isinstance(instance, self._cls)
+        if is_new and self._filled < _FILLED_MAX:
             self._filled += 1
             return partial(self._fill, instance)
         return self._make(instance, owner)
