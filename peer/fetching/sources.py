@@ -13,7 +13,6 @@ from peer.content.manifest import Manifest
 from peer.files.shared_files import SharedFiles
 from peer.limits import PeerLimits
 from peer.support.counters import FetchCounters
-from peer.support.scratch import scratch_directory
 from peer.trackers import Trackers
 from peer.transfer.announce.place import local_address
 from peer.transfer.announce.service import SharingService
@@ -32,6 +31,7 @@ from tracker_raft.protocol.commands import PeerRecord
 from tracker_raft.protocol.fields import LABEL_BYTES_MAX
 from tracker_raft.settings import Settings
 from tracker_raft.support.structs import dataclass
+from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 if TYPE_CHECKING:
     from peer.fetching.interfaces import HostRecords, HostSource, Origins, Transfer
@@ -100,6 +100,8 @@ class Sources:
         """Return the manifest of the request's content, from the store or else from peers."""
         if (stored := self.local.manifest(request.content)) is not None:
             return stored
+        with LATE_IMPORT:
+            from peer.support.scratch import scratch_directory  # most fetches list nothing
         options = replace(request.options, only_manifest=True)
         with scratch_directory() as place:
             listing = replace(request, options=options, destination=Path(place, "content"))

@@ -11,13 +11,14 @@ from datetime import UTC, datetime
 
 import click
 
+from tracker_raft.cli.authority_text import authority_text
 from tracker_raft.cli.common import APP, emit_json, json_option
 from tracker_raft.cli.selection import (
     cluster_meant,
     trackers_option,
 )
 from tracker_raft.cli.value_types import Duration, time_option
-from tracker_raft.client import AuthorityState, KeyState, OpenJoinLine, TrackerClient
+from tracker_raft.client import KeyState, OpenJoinLine, TrackerClient
 from tracker_raft.client.calls.access import JOIN_LINE_S
 from tracker_raft.client.calls.authorities import ROTATE_S
 from tracker_raft.client.calls.users import invited_by, joined_like, keys_of
@@ -386,20 +387,6 @@ def _last_tracker(meant: list[KeyState], keys: list[KeyState]) -> KeyState | Non
     """The key of the only tracker, if it is among ``meant``."""
     valid = [one for one in keys if one.role == AccessRole.TRACKER and not one.revoked]
     return valid[0] if len(valid) == 1 and valid[0] in meant else None
-
-
-def authority_text(state: AuthorityState, now: datetime) -> str:
-    """Return a line that says how long the certificate authority is valid, and how far its
-    replacement is."""
-    days = (datetime.fromisoformat(state.ends) - now).days
-    text = f"authority: {state.id[:ID_CHARS]}, valid for {days} more days"
-    if state.lacking:
-        text = f"new authority: {state.id[:ID_CHARS]}, not used until {', '.join(state.lacking)} "
-        return text + ("have it" if len(state.lacking) > 1 else "has it")
-    if state.earlier_s is not None:
-        text += f"; earlier ones are accepted for {duration(state.earlier_s)} more"
-        text += f", and {state.clients} clients still depend on them" if state.clients else ""
-    return text
 
 
 @click.command(

@@ -11,7 +11,7 @@ from typing import Any
 
 import click
 
-from tracker_raft.cli.access import authority_text
+from tracker_raft.cli.authority_text import authority_text
 from tracker_raft.cli.common import APP, emit_json, json_option
 from tracker_raft.cli.page import http_ports, node_in
 from tracker_raft.cli.selection import (

@@ -80,3 +80,9 @@ else:
     @late_members("tracker_raft", MEMBERS)
     class OtherCalls:
         tickets = None
+
+
+def load_all() -> None:
+    """Load the methods now, for a service that may run while the library is upgraded."""
+    for name in " ".join(MEMBERS.values()).split():
+        getattr(OtherCalls, name)

@@ -336,6 +336,9 @@ def _run(
     from peer.fleet.agent.signers import with_signers
     from peer.fleet.store import ContentStore
     from peer.gateways.host import HostAgent
+    from tracker_raft.client.other_calls import load_all
+
+    load_all()  # the files may be those of another release by the time of the first rollout
 
     meant = cluster_meant(trackers)  # before anything is created
     mirror, gateway = mirror_meant(hf, hf_names), s3_meant(s3, s3_names)

@@ -11,4 +11,6 @@
 
 Two modules serve the others. :mod:`.arguments` converts arguments, and :mod:`.pages` reads listings
 page by page.
+
+A new method needs its name in :mod:`tracker_raft.client.other_calls`, except in :mod:`.swarm`.
 """
