@@ -38,8 +38,9 @@ wording, and Python versions that quote differently, have the same state.
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import field
+from itertools import repeat
 from operator import itemgetter
 from typing import Any, Final
 
@@ -61,11 +62,11 @@ from tracker_raft.machine.names.record import NewName, bound
 from tracker_raft.machine.operations import Decoder
 from tracker_raft.machine.part import TimedPart
 from tracker_raft.machine.snapshot import row_checks
-from tracker_raft.machine.snapshot.digest import Digest
+from tracker_raft.machine.snapshot.digest import Digest, Item
 from tracker_raft.machine.snapshot.table import Row, Table
 from tracker_raft.protocol.access import Actor, check_actor
 from tracker_raft.protocol.commands import INTEGER_MAX, OpenSession
-from tracker_raft.protocol.entries import Body
+from tracker_raft.protocol.entries import Body, LoggedOperation
 from tracker_raft.support.structs import dataclass
 from tracker_raft.versions import Features
 
@@ -126,6 +127,7 @@ class SessionTable(TimedPart):
         """The time of the last :meth:`expire`, and that time when the state hash was last updated.
         Sessions that changed since then were used no earlier."""
         self._sessions: SortedDict[int, Session] = SortedDict()
+        self._unknown = Session(accounts.nobody, 0)
         self._touched: dict[int, Session] = {}
         """The sessions that have changed since the state hash was last updated."""
         self._by_use: SortedDict[int, dict[int, None]] = SortedDict()
@@ -137,8 +139,9 @@ class SessionTable(TimedPart):
         """The number of retried writes that were answered with a recorded reply that has a log
         position."""
         self._features = features
-        self.have_actors = False
-        """Whether any session since the start had an :class:`Actor`."""
+        self._calm_until_ms: float = 0
+        """No session expires before this time. A use only postpones an expiry, and a new session
+        lasts as long as any other."""
         self._units = 0
         """The total size of all recorded replies, in KiB."""
         digest.join(self)
@@ -158,18 +161,15 @@ class SessionTable(TimedPart):
         session = self._sessions.get(number)
         return None if session is None else session.actor
 
-    def account(self, number: int) -> Account | None:
-        """Return the quota account of a session, or None if the session is unknown or no client has
-        an identity."""
-        session = self._sessions.get(number) if self.have_actors else None
-        return None if session is None else session.account
+    def owner(self, number: int) -> tuple[Actor | None, Account]:
+        """Return the :meth:`actor` of a session, and its quota account."""
+        session = self._sessions.get(number, self._unknown)
+        return session.actor, session.account
 
-    def accounts(self, numbers: Iterable[int]) -> Sequence[Account]:
-        """The account of each session; none if the cluster has no identity."""
-        if not self.have_actors:
-            return ()
-        found = map(self._sessions.get, numbers)
-        return [self._accounts.nobody if one is None else one.account for one in found]
+    def owners(self, numbers: Iterable[int]) -> tuple[list[Actor | None], list[Account]]:
+        """Return the actors of these sessions, and their accounts."""
+        found = [*map(self._sessions.get, numbers, repeat(self._unknown))]
+        return [one.actor for one in found], [one.account for one in found]
 
     def __len__(self) -> int:
         return len(self._sessions)
@@ -208,7 +208,6 @@ class SessionTable(TimedPart):
     def _belongs(self, session: Session, actor: Actor | None) -> None:
         session.actor = actor
         if actor is not None:
-            self.have_actors = True
             session.account = self._accounts.open_session(actor)
 
     def close(self, number: int) -> None:
@@ -219,7 +218,7 @@ class SessionTable(TimedPart):
                 self._accounts.close_session(session.actor)
             self._touched.pop(number, None)
             self._forget_below(number, session, max(session.replies, default=0) + 1)
-            self._untell({number: session})
+            self._untell(number, session)
 
     def expire(self, now_ms: int) -> None:
         """Close expired sessions. Called once per entry; it also limits the number of unreported
@@ -227,14 +226,18 @@ class SessionTable(TimedPart):
         if now_ms == self._now_ms:
             return
         self._now_ms = now_ms
-        self._settle_many()
+        if len(self._touched) >= TOUCHED_MAX:
+            self.settle()
+        if now_ms < self._calm_until_ms:
+            return
         while self.is_due(now_ms, now_ms):
             for number in sorted(self._by_use.peekitem(0)[1]):
                 self.close(number)
+        self._calm_until_ms = min(self._earliest_ms(), now_ms + self._limits.session_ttl_ms)
 
     def is_due(self, time_ms: int, now_ms: int) -> bool:
         """Whether a session expires at ``now_ms`` or earlier."""
-        if self._earliest_ms() > now_ms:
+        if now_ms < self._calm_until_ms or self._earliest_ms() > now_ms:
             return False
         self.settle()
         return self._earliest_ms() <= now_ms
@@ -268,7 +271,7 @@ class SessionTable(TimedPart):
             raise SessionExpired(f"request session {number} is not known; nothing was run")
         if not 1 <= low <= seq:
             raise BadRequest(f"seq is {seq} and low is {low}, expected 1 <= low <= seq; not run")
-        if low > session.low + self._skip_max:
+        if low > session.low + self._limits.session_skip_max and low > session.low + self._skip_max:
             raise LimitReached(
                 f"low of session {number} is {low}, {session.low} before: it may rise by "
                 f"{self._skip_max} at a time; not run"
@@ -310,9 +313,10 @@ class SessionTable(TimedPart):
 
     def _require_room(self, number: int, session: Session) -> None:
         """Raise :class:`LimitReached` if no further reply may be recorded for this session."""
-        if not self._features.guarded_sessions:
-            return
         own, limits = len(session.replies) + session.long, self._limits
+        has_room = own < limits.session_reply_units_max and self._units < limits.reply_units_max
+        if has_room or not self._features.guarded_sessions:
+            return
         if own >= limits.session_reply_units_max:
             raise LimitReached(
                 f"session {number} has {own} KiB of recorded replies, limit "
@@ -352,38 +356,37 @@ class SessionTable(TimedPart):
         self._keep(session, seq, placed if self._features.guarded_sessions else kept)
 
     def recall_many(
-        self,
-        numbers: Sequence[int],
-        seqs: Sequence[int],
-        lows: Sequence[int],
-        now_ms: int,
-        bodies: Sequence[Body],
-    ) -> list[dict[str, Any] | None]:
-        """Return the recorded reply of each of several different writes, or None for one that must
-        run. Unlike :meth:`recall`, this returns a refusal as the reply."""
-        replies: list[dict[str, Any] | None] = []
+        self, operations: Sequence[LoggedOperation], now_ms: int
+    ) -> dict[int, dict[str, Any]]:
+        """Return the recorded replies to several different writes, by their index in
+        ``operations``. The others must run. Unlike :meth:`recall`, this returns a refusal as the
+        reply."""
+        replies = {}
         get, touched, window = self._sessions.get, self._touched, self._limits.session_window_max
         skip = self._skip_max
-        for at, (number, seq, low) in enumerate(zip(numbers, seqs, lows, strict=True)):
+        for at, (number, seq, low, body) in enumerate(operations):
             session = get(number)
             if (
                 session is not None
-                and session.low <= low <= seq < low + window
-                and seq not in session.replies
-                and low - session.low <= skip
+                and (was := session.low) <= low <= seq < low + window
+                and seq not in (kept := session.replies)
+                and low - was <= skip
                 and not session.long
             ):  # the usual case: the steps of recall that apply
-                if low > session.low:
+                if low == was + 1 and not session.reported:  # one write after the other
+                    if kept.pop(was, None) is not None:
+                        self._units -= 1
+                elif low > was:
                     self._forget_below(number, session, low)
-                    session.low = low
+                session.low = low
                 session.used_ms = now_ms
                 touched[number] = session
-                replies.append(None)
                 continue
             try:
-                replies.append(self.recall(number, seq, low, now_ms, bodies[at]))
+                if (reply := self.recall(number, seq, low, now_ms, body)) is not None:
+                    replies[at] = reply
             except P2PError as error:
-                replies.append(error.to_wire())
+                replies[at] = error.to_wire()
         return replies
 
     def record_bound(
@@ -406,9 +409,12 @@ class SessionTable(TimedPart):
     def _forget_below(self, number: int, session: Session, low: int) -> None:
         """Drop the replies below ``low``, iterating over the smaller of numbers and replies."""
         replies = session.replies
-        if len(replies) == 1 and not session.reported:  # one write after the other
+        if len(replies) == 1:  # one write after the other
             (seq,) = replies
             if seq < low:
+                if session.reported:
+                    row = number, seq, replies[seq]
+                    self._digest.remove_known(session.reported.pop(seq), _reply_item, row)
                 del replies[seq]
                 self._units -= 1 + session.long
                 session.long = 0
@@ -423,7 +429,7 @@ class SessionTable(TimedPart):
             self._units -= units
             session.long -= units - 1
             if known is not None:
-                self._digest.remove_many((known,), (("reply", number, seq, *tail_of(reply)),))
+                self._digest.remove_known(known, _reply_item, (number, seq, reply))
 
     # -- reporting to the digest ------------------------------------------------------------------
 
@@ -431,60 +437,47 @@ class SessionTable(TimedPart):
         """Add all changes of sessions and replies since the last call to the state hash."""
         touched, self._touched = self._touched, {}
         self._reported_ms = self._now_ms
-        moved = {
-            n: one for n, one in touched.items() if one.last_reported != (one.low, one.used_ms)
-        }
-        self._untell(moved)
-        items = [
-            ("session", number, one.low, one.used_ms, *one.end) for number, one in moved.items()
-        ]
-        for (number, one), known in zip(
-            moved.items(), self._digest.insert_many(items), strict=True
-        ):
-            one.last_reported, one.last_hash = (one.low, one.used_ms), known
-            self._by_use.setdefault(one.used_ms, {})[number] = None
-        rows: list[tuple[Any, ...]] = [
-            ("reply", number, seq, *self._packed(one, seq))
-            for number, one in touched.items()
-            for seq in one.fresh
-            if seq in one.replies
-        ]
-        for (_, number, seq, *_), known in zip(rows, self._digest.insert_many(rows), strict=True):
-            self._sessions[number].reported[seq] = known
-        for one in touched.values():
+        moved, rows = [], list[Item]()
+        for number, one in touched.items():
+            if (state := (one.low, one.used_ms)) != one.last_reported:
+                self._untell(number, one)
+                one.last_reported = state
+                moved.append((number, state, one))
+            for seq in one.fresh:
+                if seq in one.replies:
+                    rows.append(("reply", number, seq, *self._packed(one, seq)))
             one.fresh.clear()
+        hashes = self._digest.insert_many([*map(_session_item, moved)])
+        for (number, _, one), known in zip(moved, hashes, strict=True):
+            one.last_hash = known
+            if (same := self._by_use.get(one.used_ms)) is None:
+                same = self._by_use[one.used_ms] = {}
+            same[number] = None
+        for row, known in zip(rows, self._digest.insert_many(rows), strict=True):
+            touched[row[1]].reported[row[2]] = known
 
     def _settle_many(self) -> None:
         if len(self._touched) >= TOUCHED_MAX:
             self.settle()
 
-    def _untell(self, sessions: Mapping[int, Session]) -> None:
-        """Remove the last reported state of these sessions from the state hash and the expiry
-        index."""
-        reported = [
-            (number, one.last_hash, *one.last_reported)
-            for number, one in sessions.items()
-            if one.last_reported
-        ]
-        items = (
-            ("session", number, low, used_ms, *sessions[number].end)
-            for number, _, low, used_ms in reported
-        )
-        self._digest.remove_many([known for _, known, *_ in reported], items)
-        for number, _, _, used_ms in reported:
-            same = self._by_use[used_ms]
+    def _untell(self, number: int, session: Session) -> None:
+        """Remove the last reported state of a session from the state hash and the expiry index."""
+        if (state := session.last_reported) is not None:
+            self._digest.remove_known(session.last_hash, _session_item, (number, state, session))
+            same = self._by_use[state[1]]
             del same[number]
             if not same:
-                del self._by_use[used_ms]
+                del self._by_use[state[1]]
 
     def _packed(self, session: Session, seq: int) -> tuple[Any, ...]:
         """Return the fields that follow the sequence number in a reply's snapshot row, packing the
         reply if needed."""
-        *place, reply = tail_of(session.replies[seq])
-        if isinstance(reply, tuple) and len(reply) != 2:
+        tail = tail_of(session.replies[seq])
+        if isinstance(reply := tail[-1], tuple) and len(reply) != 2:
             reply = self._pack(bound(reply))
-            session.replies[seq] = (*place, reply) if place else reply
-        return (*place, reply)
+            tail = (*tail[:-1], reply)
+            session.replies[seq] = tail if len(tail) > 1 else reply
+        return tail
 
     # -- snapshot ---------------------------------------------------------------------------------
 
@@ -560,6 +553,16 @@ class SessionTable(TimedPart):
                 self._keep(session, seq, reply)
             self._touched[number] = session
             self._settle_many()
+
+
+def _reply_item(row: tuple[int, int, KeptReply]) -> Item:
+    number, seq, kept = row
+    return "reply", number, seq, *tail_of(kept)
+
+
+def _session_item(row: tuple[int, tuple[int, int], Session]) -> Item:
+    number, state, session = row
+    return "session", number, *state, *session.end
 
 
 def _answer(reply: Reply | NewName) -> dict[str, Any]:

@@ -160,7 +160,9 @@ class TrackerMachine:
         for timed in self._expiring:
             timed.expire(time_ms)
         horizon, kept = changes.horizon, len(changes)
-        outcomes = self._run(operations, positions or range(end), together)
+        outcomes = self._publish(operations, 0) if together else None
+        if outcomes is None:
+            outcomes = self._run(operations, positions or range(end), tries_batches=not together)
         place = index, end
         for part in self._ending:
             part.end_entry(time_ms, place)
@@ -171,47 +173,35 @@ class TrackerMachine:
         again = None
         if sessions.repeats > repeats:
             again = _places_of(outcomes, positions or range(end))
-        return Applied(tuple(outcomes), positions=positions, again=again)
+        return Applied(tuple(outcomes), None, positions, again)
 
     def _run(
-        self, operations: Sequence[LoggedOperation], positions: Sequence[int], together: bool
+        self,
+        operations: Sequence[LoggedOperation],
+        positions: Sequence[int],
+        *,
+        tries_batches: bool,
     ) -> list[Outcome]:
-        """Run the operations in order, with publishes in batches where possible. ``together`` says
-        that all of them are publishes of the same kind."""
+        """Run the operations in order, with publishes in batches where possible."""
         outcomes: list[Outcome] = []
-        parts = self._sessions, self._registry, self.time_ms
-        groups = [(1, operations)] if together else groupby(operations, kind_of)
-        for alike, group in groups:
+        for alike, group in groupby(operations, kind_of):
             at, row = len(outcomes), tuple(group)
             self.changes.place = self.applied, positions[at]
-            if alike and self._must_run_alone(row):
-                alike = 0
-            done = run_together(row, positions[at], *parts) if alike else None
-            if done is not None and self._sessions.have_actors:
-                self._note_publishes(row, positions[at], done)
-            if done is None:
-                done = [self._answer(positions[at + n], one) for n, one in enumerate(row)]
-            outcomes += done
+            done = self._publish(row, positions[at]) if alike and tries_batches else None
+            outcomes += done or map(self._answer, positions[at : at + len(row)], row)
         return outcomes
 
-    def _must_run_alone(self, publishes: Sequence[LoggedOperation]) -> bool:
-        """Return whether these publishes must run one by one, because one needs a check of rights
-        or ends a binding to an origin."""
-        namespaces, bound = self._tables.namespaces, self._tables.bound_names
-        if namespaces and namespaces.concern(publishes):
-            return True
-        return bool(bound.names) and bound.concern(publishes)
-
-    def _note_publishes(
-        self, operations: Sequence[LoggedOperation], first: int, outcomes: Sequence[Outcome]
-    ) -> None:
-        """Add a batch of publishes of new names to the audit trail."""
-        actor = self._sessions.actor
-        pairs = enumerate(zip(operations, outcomes, strict=True), first)
-        self._tables.audit.note_publishes(
-            (position, actor(one[0]), outcome[0])
-            for position, (one, outcome) in pairs
-            if isinstance(outcome, tuple)
+    def _publish(self, publishes: Sequence[LoggedOperation], first: int) -> list[Outcome] | None:
+        """Run publishes of the same kind as a batch. None means that they must run one by one, as
+        when one needs a check of rights or ends a binding to an origin."""
+        tables = self._tables
+        self.changes.place = self.applied, first
+        if tables.namespaces.concern(publishes):
+            return None
+        if tables.bound_names.names and tables.bound_names.concern(publishes):
+            return None
+        return run_together(
+            publishes, first, tables.sessions, tables.registry, tables.audit, self.time_ms
         )
 
     def skip(self, index: int) -> None:
@@ -233,7 +223,7 @@ class TrackerMachine:
         mark, actor = UNREADABLE, self._sessions.actor(session)
         try:
             operation = DECODER.parse(body, self.features.version)
-            mark = mark_of(operation)
+            mark = 0 if isinstance(operation, Publish) else mark_of(operation)
             self._tables.access.require_valid(actor)
             self.namespaces.check(actor, names_written(operation))
             call = Call(actor, self.time_ms, self.time_ms, position)
@@ -243,9 +233,8 @@ class TrackerMachine:
             if actor is not None:
                 self._tables.audit.note_write(position, actor, operation, ok)
             reply = {"ok": ok}
-            mark = 0 if isinstance(operation, Publish) else mark
         except P2PError as error:
-            reply = error.to_wire()
+            reply, mark = error.to_wire(), mark or mark_of(operation)
         self._sessions.record(session, seq, reply, position, mark)
         return reply
 

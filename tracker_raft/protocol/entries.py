@@ -105,18 +105,13 @@ def pack_entry(
 
     ``count``: the number of operations, when an item of ``operations`` holds several.
     """
-    packer = msgpack.Packer(use_bin_type=True, autoreset=False)
-    packer.pack_map_header(4 if wall_ms else 3)
-    packer.pack("v")
-    packer.pack(ENTRY_VERSION)
-    packer.pack("t")
-    packer.pack(time_ms)
+    head: dict[str, Any] = {"v": ENTRY_VERSION, "t": time_ms}
     if wall_ms:
-        packer.pack("w")
-        packer.pack(wall_ms)
-    packer.pack("ops")
-    packer.pack_array_header(len(operations) if count is None else count)
-    return bytes(packer.bytes()) + b"".join(operations)
+        head["w"] = wall_ms
+    head["ops"] = ()  # its header is the last byte
+    packer = msgpack.Packer(use_bin_type=True)
+    header = packer.pack_array_header(len(operations) if count is None else count)
+    return b"".join((packer.pack(head)[:-1], header, *operations))
 
 
 def unpack_entry(data: bytes, *, rows: bool = True) -> Entry:
@@ -173,27 +168,19 @@ def unpack_operations(data: bytes, count: int) -> tuple[LoggedOperation, ...]:
 
 def _check(rows: tuple[Any, ...], bodies_are: frozenset[type]) -> None:
     """Raise :class:`BadRequest` unless each row is an operation: session, seq, low and a body of a
-    type in ``bodies_are``.
-
-    Every tracker checks every operation, so this checks column by column with built-in functions. A
-    single row, as in each entry while there is one client, is faster to check directly.
-    """
-    if not rows:
-        return
-    if len(rows) == 1 and type(rows[0]) is tuple and len(rows[0]) == 4:
-        session, seq, low, body = rows[0]
-        whole = type(session) is type(seq) is type(low) is int
-        right = whole and min(session, seq, low) >= 0 and max(session, seq, low) < _BELOW
-        if right and type(body) in bodies_are:
+    type in ``bodies_are``."""
+    try:
+        for row in rows:
+            session, seq, low, body = row
+            if not (
+                type(row) is tuple
+                and type(session) is type(seq) is type(low) is int
+                and 0 <= session | seq | low < _BELOW  # the same as for each of them
+                and type(body) in bodies_are
+            ):
+                break
+        else:
             return
-    elif {*map(type, rows)} == {tuple} and {*map(len, rows)} == {4}:
-        sessions, seqs, lows, bodies = zip(*rows, strict=True)
-        numbers = (*sessions, *seqs, *lows)
-        if (
-            {*map(type, numbers)} == {int}
-            and min(numbers) >= 0
-            and max(numbers) < _BELOW
-            and bodies_are.issuperset(map(type, bodies))
-        ):
-            return
+    except (TypeError, ValueError):  # a row does not have four items
+        pass
     raise BadRequest("log entry with a malformed operation")

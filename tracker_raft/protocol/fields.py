@@ -36,7 +36,8 @@ _VERSIONED = re.compile(r"(?P<name>[^@]+)@v(?P<version>[1-9][0-9]{0,8})")
 _TAG = re.compile(r"(?![vV][0-9]+\Z)[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
 _NARROW_TAG = re.compile(r"[a-z][a-z0-9._-]*")
 _CONTENT_HEX = re.compile(r"[0-9a-f]{64}")
-PLAIN_NAME = re.compile(r"[A-Za-z0-9_-][A-Za-z0-9._-]*(?:/[A-Za-z0-9_-][A-Za-z0-9._-]*)*")
+PLAIN_SEGMENT = r"[A-Za-z0-9_-][A-Za-z0-9._-]*+"
+PLAIN_NAME = re.compile(f"{PLAIN_SEGMENT}(?:/{PLAIN_SEGMENT})*+")
 """The pattern that most names match. A name that matches and is shorter than a content id is valid
 without further checks."""
 

@@ -18,6 +18,7 @@ from tracker_raft.protocol.fields import (
     PIECE_BYTES_MAX,
     PIECE_BYTES_MIN,
     PLAIN_NAME,
+    PLAIN_SEGMENT,
     check_bool,
     check_content,
     check_int,
@@ -155,26 +156,27 @@ def is_plain(row: tuple[Any, ...]) -> bool:
     )
 
 
-_PLAIN_NAMES: Final = re.compile(f"{PLAIN_NAME.pattern}(?:@{PLAIN_NAME.pattern})*")
+_PLAIN_NAMES: Final = re.compile(f"{PLAIN_SEGMENT}(?:[/@]{PLAIN_SEGMENT})*+")
 """The pattern that checks many ordinary names at once. They are joined by ``@``, which no name
 contains."""
 
 
-def plain_columns(
-    names: Sequence[Any],
-    contents: Sequence[Any],
-    sizes: Sequence[Any],
-    manifests: Sequence[Any],
-    pieces: Sequence[Any],
+def plain_contents(
+    contents: Sequence[Any], sizes: Sequence[Any], manifests: Sequence[Any], pieces: Sequence[Any]
 ) -> bool:
-    """Return whether one or more files, given as one sequence per field, all pass the quick
-    validity check. This takes a third of the time per file that :func:`is_plain` takes."""
-    return (
-        {*map(type, contents)} == {bytes}
-        and {*map(len, contents)} == {CONTENT_ID_BYTES}
-        and plain_numbers(sizes, manifests, pieces)
-        and plain_names(names)
-    )
+    """Return whether the content ids and the numbers of some files, given as one sequence per
+    field, are all valid."""
+    for content, size, manifest, piece in zip(contents, sizes, manifests, pieces, strict=True):
+        if not (
+            type(content) is bytes
+            and len(content) == CONTENT_ID_BYTES
+            and type(size) is type(manifest) is type(piece) is int
+            and 0 <= size <= INTEGER_MAX
+            and 1 <= manifest <= INTEGER_MAX
+            and piece in PIECE_BYTES
+        ):
+            return False
+    return True
 
 
 def plain_names(names: Sequence[Any]) -> bool:
@@ -182,8 +184,8 @@ def plain_names(names: Sequence[Any]) -> bool:
         return False
     joined = "@".join(names)
     return (
-        len(max(names, key=len)) < CONTENT_HEX_CHARS
-        and joined.count("@") == len(names) - 1
+        joined.count("@") == len(names) - 1
+        and max(map(len, names)) < CONTENT_HEX_CHARS
         and _PLAIN_NAMES.fullmatch(joined) is not None
     )
 

@@ -15,6 +15,8 @@ from tracker_raft.protocol.fields import (
     INTEGER_MAX,
     LABEL_BYTES_MAX,
     PIECE_BYTES,
+    PIECE_BYTES_MAX,
+    PIECE_BYTES_MIN,
     ContentId,
     brief,
     check_bool,
@@ -169,11 +171,11 @@ class FileRecord(AsJson):
                 _piece_bytes(message["piece_bytes"]),
                 check_text("owner", message["owner"], LABEL_BYTES_MAX),
                 check_text("group", message["group"], LABEL_BYTES_MAX),
-                _tags(message.get("tags", {})),
+                _tags(message["tags"]) if "tags" in message else (),
                 check_int("unsourced_ms", message.get("unsourced_ms", 0), 0, INTEGER_MAX),
-                _signature("signature", message.get("signature", b"")),
-                _signature("pointer", message.get("pointer", b"")),
-                _signers(message.get("signers", {})),
+                _signature("signature", message["signature"]) if "signature" in message else b"",
+                _signature("pointer", message["pointer"]) if "pointer" in message else b"",
+                _signers(message["signers"]) if "signers" in message else (),
                 check_int("publishers_ms", message.get("publishers_ms", 0), 0, INTEGER_MAX),
                 check_int("published_ms", message.get("published_ms", 0), 0, PUBLISHED_MS_MAX),
                 check_text("publisher", message.get("publisher", ""), LABEL_BYTES_MAX),
@@ -191,7 +193,7 @@ class FileRecord(AsJson):
 
 
 def _piece_bytes(value: object) -> int:
-    number = check_int("piece_bytes", value, min(PIECE_BYTES), max(PIECE_BYTES))
+    number = check_int("piece_bytes", value, PIECE_BYTES_MIN, PIECE_BYTES_MAX)
     if number not in PIECE_BYTES:
         raise BadRequest(f"piece_bytes is {number}, expected a power of two")
     return number

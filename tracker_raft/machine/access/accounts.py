@@ -155,14 +155,11 @@ class AccountTable(StatePart):
 
     def have_room(self, accounts: Sequence[Account], sizes: Sequence[int]) -> bool:
         """Return whether the quotas allow all these publishes together: one new name for each pair
-        of account and size. False means that some may be refused. Without accounts, no quota
-        applies."""
-        if not accounts:
-            return True
+        of account and size. False means that some may be refused."""
         most_names, most_size = self._most_names - len(accounts), self._most_size - sum(sizes)
         near = [
             account
-            for account in accounts
+            for account in dict.fromkeys(accounts)
             if account.names > most_names
             or account.size > most_size
             or account.quota
@@ -175,18 +172,11 @@ class AccountTable(StatePart):
             names, size = sums.get(account, (0, 0))
             sums[account] = names + 1, size + more
         try:
-            for account in dict.fromkeys(near):
+            for account in near:
                 self.require(account, *sums[account])
         except LimitReached:
             return False
         return not any(account.is_revoked for account in near)
-
-    def publish(self, accounts: Sequence[Account], sizes: Sequence[int]) -> None:
-        """Count a new name for each of these accounts, which have open sessions."""
-        for account, size in zip(accounts, sizes, strict=True):
-            if account.id:
-                account.names += 1
-                account.size += size
 
     # -- quotas -----------------------------------------------------------------------------------
 

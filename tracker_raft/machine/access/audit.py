@@ -14,8 +14,9 @@ one row of a snapshot, because most entries publish many names. A cluster withou
 
 from __future__ import annotations
 
-from collections import OrderedDict
+from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
+from itertools import repeat
 from operator import itemgetter
 from typing import Any, Final, NamedTuple
 
@@ -24,7 +25,7 @@ import msgpack
 from tracker_raft.config import MachineLimits
 from tracker_raft.machine.part import StatePart
 from tracker_raft.machine.snapshot import row_checks
-from tracker_raft.machine.snapshot.digest import Digest
+from tracker_raft.machine.snapshot.digest import WAITING_MAX, Digest, Item
 from tracker_raft.machine.snapshot.table import Row, Table, all_rows
 from tracker_raft.protocol.access import KEY_CHARS_MIN, Actor, check_actor
 from tracker_raft.protocol.audit import Audit, NoteAction, check_note_id
@@ -55,13 +56,10 @@ class Deed(NamedTuple):
     """The random id that prevents duplicates of a tracker's own note. Other rows have none."""
 
 
-class AuditRun(NamedTuple):
-    """A batch of audited changes from one log entry, stored as one snapshot row."""
-
-    time_ms: int
-    size: int
-    packed: bytes
-    """The msgpack encoding of (actors, rows). Each row refers to its actor by index."""
+AuditRun = tuple[int, int, int, int, bytes]
+"""A batch of audited changes from one log entry, as its snapshot row: (log index, position,
+time_ms, number of rows, packed). The last is the msgpack encoding of (actors, rows), in which each
+row refers to its actor by index."""
 
 
 class AuditTrail(StatePart):
@@ -73,9 +71,14 @@ class AuditTrail(StatePart):
         self._pack = msgpack.Packer(use_bin_type=True).pack
         self._new: list[tuple[Any, ...]] = []
         """The fields of each :class:`Deed` of the current entry."""
-        self._runs: OrderedDict[Place, AuditRun] = OrderedDict()
-        """The stored batches of changes by log index and position, oldest first."""
+        self._runs: deque[AuditRun] = deque()
+        """The stored batches of changes, oldest first."""
+        self._hashes: deque[int] = deque()
+        """The hash of each run that the digest has received."""
+        self._waiting: list[AuditRun] = []
+        """The newest runs, which it has not (:class:`~machine.snapshot.digest.Part`)."""
         self._count = 0
+        digest.join(self)
 
     # -- writes -----------------------------------------------------------------------------------
 
@@ -84,7 +87,7 @@ class AuditTrail(StatePart):
 
     def note_action(self, position: int, done: NoteAction) -> None:
         """Record an action that happened outside the log, unless its id is already recorded."""
-        known = (run.packed for run in self._runs.values())
+        known = (run[-1] for run in self._runs)
         # The ids are random, so their bytes are nowhere else.
         if not done.id or not (
             any(done.id in packed for packed in known) or any(done.id in row for row in self._new)
@@ -92,44 +95,53 @@ class AuditTrail(StatePart):
             own = (done.id,) if done.id else ()
             self._new.append((position, Actor(*done.by), done.action, "", done.detail, *own))
 
-    def note_publishes(self, deeds: Iterable[tuple[int, Actor | None, str]]) -> None:
-        """Note publishes of new names: the position, who did it, and the name."""
-        self._new += [
-            (position, actor, Publish.op, name, "v1")
-            for position, actor, name in deeds
-            if actor is not None
-        ]
+    def note_publishes(
+        self, positions: Iterable[int], actors: Sequence[Actor | None], names: Iterable[str]
+    ) -> None:
+        """Note publishes of new names: the position of each, who did it, and the name."""
+        deeds = zip(positions, actors, repeat(Publish.op), names, repeat("v1"))
+        self._new += deeds if all(actors) else filter(itemgetter(1), deeds)
 
     def note_write(
         self, position: int, actor: Actor, operation: Operation, ok: dict[str, Any]
     ) -> None:
         """Note an operation that succeeded with this reply."""
         for offset, name, detail in operation.audit(ok):
-            self.note(position + offset, actor, operation.op, name, detail)
+            self._new.append((position + offset, actor, operation.op, name, detail))
 
     def end_entry(self, now_ms: int, place: Place) -> None:
         """Store what was noted since the last call, and drop old runs."""
-        if not self._new:
-            return
-        new, self._new = self._new, []
-        for start in range(0, len(new), RUN_MAX):
-            deeds = new[start : start + RUN_MAX]
+        while self._new:
+            deeds, self._new = self._new[:RUN_MAX], self._new[RUN_MAX:]
             actors: dict[Actor, int] = {}
-            rows = [
-                (position, actors.setdefault(actor, len(actors)), *more)
-                for position, actor, *more in deeds
-            ]
-            packed = self._pack(([*actors], rows))
-            self._put((place[0], deeds[0][0]), AuditRun(now_ms, len(deeds), packed))
-        while self._count - next(iter(self._runs.values())).size >= self._rows_max:
-            oldest, run = self._runs.popitem(last=False)
-            self._digest.remove("audit", *oldest, *run)
-            self._count -= run.size
+            rows = []
+            for deed in deeds:
+                row = [*deed]
+                row[1] = actors.setdefault(deed[1], len(actors))
+                rows.append(row)
+            self._put((place[0], deeds[0][0], now_ms, len(rows), self._pack(([*actors], rows))))
+            if not self._new:
+                self._drop_oldest()
 
-    def _put(self, place: Place, run: AuditRun) -> None:
-        self._runs[place] = run
-        self._count += run.size
-        self._digest.add("audit", *place, *run)
+    def _put(self, run: AuditRun) -> None:
+        self._runs.append(run)
+        self._waiting.append(run)
+        self._count += run[3]
+        if len(self._waiting) >= WAITING_MAX:
+            self.settle()
+
+    def _drop_oldest(self) -> None:
+        while self._count - self._runs[0][3] >= self._rows_max:
+            if not self._hashes:
+                self.settle()
+            oldest = self._runs.popleft()
+            self._digest.remove_known(self._hashes.popleft(), _item, oldest)
+            self._count -= oldest[3]
+
+    def settle(self) -> None:
+        """Report the newest runs to the digest."""
+        waiting, self._waiting = self._waiting, []
+        self._hashes += self._digest.insert_many([*map(_item, waiting)])
 
     # -- reads ------------------------------------------------------------------------------------
 
@@ -139,17 +151,17 @@ class AuditTrail(StatePart):
         since_ms = now_ms - wanted.within_ms if wanted.within_ms else 0
         looked = 0
         start = wanted.index, wanted.position
-        for place, run in self._runs.items():
-            if place < start:
+        for index, position, time_ms, size, packed in self._runs:
+            if (index, position) < start:
                 continue
             if looked >= PAGE_ROWS:
-                return {"changes": found, "next": place}
-            looked += run.size
-            if run.time_ms < since_ms:
+                return {"changes": found, "next": (index, position)}
+            looked += size
+            if time_ms < since_ms:
                 continue
             found += [
-                _shown(place[0], now_ms - run.time_ms, deed)
-                for deed in unpack(run.packed)
+                _shown(index, now_ms - time_ms, deed)
+                for deed in unpack(packed)
                 if deed.name.startswith(wanted.prefix) and _is_by(wanted.user, deed.actor)
             ]
         return {"changes": found, "next": None}
@@ -157,10 +169,9 @@ class AuditTrail(StatePart):
     def newest(self, count: int, now_ms: int) -> list[dict[str, Any]]:
         """The last rows, newest first, as :meth:`page` has them."""
         found: list[dict[str, Any]] = []
-        for place in reversed(self._runs):
-            run = self._runs[place]
-            deeds = [*unpack(run.packed)][-count:]
-            found += [_shown(place[0], now_ms - run.time_ms, deed) for deed in reversed(deeds)]
+        for index, _, time_ms, _, packed in reversed(self._runs):
+            deeds = [*unpack(packed)][-count:]
+            found += [_shown(index, now_ms - time_ms, deed) for deed in reversed(deeds)]
             if len(found) >= count:
                 break
         return found[:count]
@@ -176,13 +187,17 @@ class AuditTrail(StatePart):
         )
 
     def _rows_after(self, key: Place | None) -> Iterator[tuple[Place, Row]]:
-        for place, run in self._runs.items():
-            if key is None or place > key:
-                yield place, (*place, *run)
+        for run in self._runs:
+            if key is None or run[:2] > key:
+                yield run[:2], run
 
     def load(self, rows: Iterable[Sequence[Any]]) -> None:
-        for index, position, *run in rows:
-            self._put((index, position), AuditRun(*run))
+        for index, position, time_ms, size, packed in rows:
+            self._put((index, position, time_ms, size, packed))
+
+
+def _item(run: AuditRun) -> Item:
+    return "audit", *run
 
 
 def _is_by(user: str, actor: Actor) -> bool:

@@ -161,7 +161,8 @@ class NamespaceTable(StatePart):
     def concern(self, publishes: Iterable[LoggedOperation]) -> bool:
         """Whether any of these publishes, which are arrays, is in a namespace that somebody
         created."""
-        spaces = self._spaces
+        if not (spaces := self._spaces):
+            return False
         names: Iterable[Any] = (body[1] for *_, body in publishes)  # type: ignore[index]
         return any(type(name) is str and namespace_of(name) in spaces for name in names)
 

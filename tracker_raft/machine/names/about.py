@@ -10,9 +10,10 @@ on its packed :mod:`.descent`.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any
+from typing import Any, Final
 
 from tracker_raft.machine.names.descent import Descent, check_descent, unpack_descent
+from tracker_raft.protocol.access import Actor
 from tracker_raft.protocol.fields import LABEL_BYTES_MAX, VERSION_MAX, check_int, check_text
 from tracker_raft.protocol.meta import (
     NO_META,
@@ -24,6 +25,8 @@ from tracker_raft.protocol.records import PUBLISHED_MS_MAX
 from tracker_raft.protocol.signatures import STAGED_AT_MS, time_of
 
 About = Sequence[Any]
+PLAIN_FIELDS: Final = 3
+"""The most fields of a version that has neither a parent nor a descent."""
 
 
 def about_of(wall_ms: int, publisher: str, meta: str = "") -> About:
@@ -32,14 +35,16 @@ def about_of(wall_ms: int, publisher: str, meta: str = "") -> About:
     return (wall_ms, publisher) if wall_ms else ()
 
 
+def abouts_of(wall_ms: int, actors: Sequence[Actor | None]) -> list[About]:
+    """Return :func:`about_of` for a version without metadata by each of ``actors``."""
+    if not wall_ms:
+        return [()] * len(actors)
+    return [(wall_ms, "" if actor is None else actor.name) for actor in actors]
+
+
 def meta_in(about: About) -> str:
     """Return the metadata as text."""
     return about[2] if len(about) > 2 else ""
-
-
-def has_lineage(about: About) -> bool:
-    """Whether a version has a parent or a descent."""
-    return len(about) > 3
 
 
 def parent_in(about: About) -> int:
@@ -72,15 +77,17 @@ def shown(about: About, signature: bytes) -> tuple[int, str, Metadata]:
     if not about:
         return 0, "", NO_META
     time_ms = about[0]
-    if time_ms and (signed_ms := time_of(signature)) > STAGED_AT_MS:
+    if signature and time_ms and (signed_ms := time_of(signature)) > STAGED_AT_MS:
         time_ms = min(signed_ms, PUBLISHED_MS_MAX)
-    return time_ms, about[1], meta_of_text(meta_in(about))
+    return time_ms, about[1], meta_of_text(about[2]) if len(about) > 2 else NO_META
 
 
-def to_wire(about: About, signature: bytes) -> dict[str, Any]:
-    """Return a version's time, publisher and metadata in the form of :meth:`FileRecord.to_wire`."""
+def add_to_wire(found: dict[str, Any], about: About, signature: bytes) -> dict[str, Any]:
+    """Add a version's time, publisher and metadata to ``found``, in the form of
+    :meth:`FileRecord.to_wire`, and return it."""
     time_ms, publisher, meta = shown(about, signature)
-    found: dict[str, Any] = {"published_ms": time_ms} if time_ms else {}
+    if time_ms:
+        found["published_ms"] = time_ms
     if publisher:
         found["publisher"] = publisher
     if meta:

@@ -75,6 +75,8 @@ class BackedUp(TimedPart):
             settings.put(_OVERFLOW, index)
 
     def _forget_some(self) -> None:
+        if not self._moves.rows:
+            return
         saved = self._settings.get(_INDEX)
         for key, _ in [*islice(self._moves.after(None), 2)]:  # old rows go faster than new come
             if key[0] <= saved:

@@ -32,7 +32,7 @@ import msgpack
 from tracker_raft.config import MachineLimits
 from tracker_raft.errors import Compacted
 from tracker_raft.machine.names import record as naming
-from tracker_raft.machine.names.about import about_of
+from tracker_raft.machine.names.about import about_of, shown
 from tracker_raft.machine.names.checks import check_change
 from tracker_raft.machine.names.record import UNSIGNED, Version
 from tracker_raft.machine.part import StatePart
@@ -47,7 +47,6 @@ from tracker_raft.protocol.changes import (
     Change,
     Place,
 )
-from tracker_raft.protocol.commands import FileRecord
 from tracker_raft.protocol.meta import meta_text
 from tracker_raft.versions import Features
 
@@ -142,15 +141,12 @@ class ChangeHistory(StatePart):
         *others, last = dropped or (0,)
         self._note(name, (kind, newest, last), version, "", others)
 
-    def tagged(self, kind: str, newest: int, record: FileRecord, tag: str) -> None:
-        """Record that ``tag`` was set to ``record`` or removed, as ``kind`` says. ``newest`` is the
-        name's newest version."""
-        numbers = record.size, record.manifest_bytes, record.piece_bytes
-        labels = record.owner, record.group
-        about = about_of(record.published_ms, record.publisher, meta_text(record.meta))
-        fields = *numbers, *labels, record.signature
-        version = Version(record.version, record.content, *fields, about=about)
-        self._note(record.name, (kind, newest, 0), version, tag)
+    def tagged(self, kind: str, newest: int, name: str, version: Version, tag: str) -> None:
+        """Record that ``tag`` was set to ``version`` or removed, as ``kind`` says. ``newest`` is
+        the name's newest version."""
+        time_ms, publisher, meta = shown(version.about, version.signature)
+        about = about_of(time_ms, publisher, meta_text(meta) if meta else "")
+        self._note(name, (kind, newest, 0), version._replace(about=about), tag)
 
     def _note(
         self,
@@ -162,7 +158,8 @@ class ChangeHistory(StatePart):
     ) -> None:
         """Store one change of ``name``. ``what`` is (kind of change, newest version, dropped
         version)."""
-        self._end_run()
+        if self._bound:
+            self._end_run()
         self._store((*self.place, name, self._packed(what, version, tag, others)), 1)
         if any(self.followers):
             self.named((name,))
@@ -192,29 +189,29 @@ class ChangeHistory(StatePart):
                 alone = self._packed((PUBLISHED, version.version, 0), version)
                 self._store((self._bound_at, position, name, alone), 1)
             return
-        for start in range(0, len(bound), RUN_MAX):
-            run = tuple(bound[start : start + RUN_MAX])
-            self._store((self._bound_at, run[0][0], "", run), len(run))
+        self._count += len(bound)
+        while bound:
+            run, bound = tuple(bound[:RUN_MAX]), bound[RUN_MAX:]
+            self._stored.append((self._bound_at, run[0][0], "", run))
 
     def end_entry(self, now_ms: int, place: Place) -> None:
         """Store the entry's publishes, and drop old changes."""
-        self._end_run()
+        if self._bound:
+            self._end_run()
         if len(self._stored) - len(self._hashes) >= WAITING_MAX:
             self.settle()
-        if self._count <= self._kept_max:
-            return
-        end = self._start
-        while self._count - _size(self._stored[end]) >= self._kept_max:
-            self._count -= _size(self._stored[end])
-            end += 1
-        if end == self._start:
-            return
-        if end > len(self._hashes):
-            self.settle()
-        oldest = self._stored[self._start : end]
-        self._digest.remove_many(self._hashes[self._start : end], map(self._item, oldest))
-        self.horizon = oldest[-1][0], _last_position(oldest[-1]) + 1
-        self._start = end
+        while self._count > self._kept_max:
+            oldest = self._stored[self._start]
+            index, position, _, rest = oldest
+            size, last = (len(rest), rest[-1][0]) if isinstance(rest, tuple) else (1, position)
+            if self._count - size < self._kept_max:
+                break
+            if self._start == len(self._hashes):
+                self.settle()
+            self._digest.remove_known(self._hashes[self._start], self._item, oldest)
+            self._count -= size
+            self._start += 1
+            self.horizon = index, last + 1
         if self._start >= _LUMP:
             del self._stored[: self._start]
             del self._hashes[: self._start]
@@ -223,16 +220,11 @@ class ChangeHistory(StatePart):
     def settle(self) -> None:
         """Report the newest changes to the digest."""
         new = self._stored[len(self._hashes) :]
-        self._hashes += self._digest.insert_many([self._item(stored) for stored in new])
+        self._hashes += self._digest.insert_many([*map(self._item, new)])
 
     def _item(self, stored: StoredRow) -> Item:
-        return ("change", *self._row(stored))
-
-    def _row(self, stored: StoredRow) -> Row:
         index, position, name, rest = stored
-        if isinstance(rest, tuple):
-            rest = self._pack(rest)
-        return index, position, name, rest
+        return "change", index, position, name, self._pack(rest) if type(rest) is tuple else rest
 
     # -- reads ------------------------------------------------------------------------------------
 
@@ -318,7 +310,7 @@ class ChangeHistory(StatePart):
         start = bisect_left(self._stored, place, lo=self._start, key=_place)
         for at in range(start, len(self._stored)):
             stored = self._stored[at]
-            yield _place(stored), self._row(stored)
+            yield _place(stored), self._item(stored)[1:]
 
     def load(self, rows: Iterable[tuple[int, int, str, bytes]]) -> None:
         """Load rows of a snapshot. Raises ``ValueError`` for changes out of order: the next
@@ -332,10 +324,6 @@ class ChangeHistory(StatePart):
                 run = msgpack.unpackb(packed, use_list=False)
                 self._store((index, position, name, run), len(run))
         self.settle()
-
-
-def _size(stored: StoredRow) -> int:
-    return len(stored[3]) if isinstance(stored[3], tuple) else 1
 
 
 def _last_position(stored: StoredRow) -> int:

@@ -10,42 +10,41 @@ other operations run one by one. Both ways give the same state and replies
 from __future__ import annotations
 
 from collections.abc import Sequence
-from itertools import compress
+from itertools import compress, repeat
 from typing import Any, Final
 
 from tracker_raft.errors import P2PError
+from tracker_raft.machine.access.audit import AuditTrail
 from tracker_raft.machine.applied import Outcome
+from tracker_raft.machine.names.about import abouts_of
 from tracker_raft.machine.names.record import NewName
 from tracker_raft.machine.names.registry import Registry
 from tracker_raft.machine.sessions import SessionTable
-from tracker_raft.protocol.commands import Publish, is_plain, plain_columns
+from tracker_raft.protocol.commands import Publish, is_plain, plain_contents, plain_names
 from tracker_raft.protocol.entries import ROW, SIGNED_ROW, LoggedOperation
 from tracker_raft.protocol.signatures import are_for_first_versions
 
-_LENGTHS: Final = ({ROW}, {SIGNED_ROW})
-_SIZE: Final = 1
-"""The index of the size among the fields that follow the name in a publish."""
-_LABELS: Final = 5
-"""The index at which owner and group stand among the fields of a publish."""
+_LENGTHS: Final = ROW, SIGNED_ROW
+_PUBLISH: Final = Publish.op
 
 
 def kind_of(operation: LoggedOperation) -> int:
     """Return a number that is equal for publishes that may run together, or 0 for any other
     operation."""
     body = operation[3]
-    if type(body) is tuple and len(body) in (ROW, SIGNED_ROW) and body[0] == Publish.op:
+    if type(body) is tuple and len(body) in _LENGTHS and body[0] == _PUBLISH:
         return len(body)
     return 0
 
 
 def are_alike(operations: Sequence[LoggedOperation]) -> bool:
     """Whether there are operations, and all of them are publishes of the same kind."""
-    if len(operations) == 1:
-        return kind_of(operations[0]) > 0
-    bodies: list[Any] = [operation[3] for operation in operations]
-    if {*map(type, bodies)} != {tuple} or {*map(len, bodies)} not in _LENGTHS:
+    if not operations or not (kind := kind_of(operations[0])):
         return False
-    return [body[0] for body in bodies].count(Publish.op) == len(bodies)
+    for _, _, _, body in operations[1:]:
+        if type(body) is not tuple or len(body) != kind or body[0] != _PUBLISH:
+            return False
+    return True
 
 
 def run_together(
@@ -53,6 +52,7 @@ def run_together(
     first: int,
     sessions: SessionTable,
     registry: Registry,
+    audit: AuditTrail,
     now_ms: int,
 ) -> list[Outcome] | None:
     """Run publishes of the same :func:`kind_of` as a batch, from position ``first`` of the current
@@ -60,44 +60,37 @@ def run_together(
 
     Return their outcomes. None means that they must run one by one, and that nothing has changed.
     """
-    if len(operations) == 1:
-        done = _run_alone(operations[0], first, sessions, registry, now_ms)
-        return None if done is None else [done]
-    numbers, seqs, lows, bodies = zip(*operations, strict=True)
-    if len({*zip(numbers, seqs, strict=True)}) < len(operations):
+    count = len(operations)
+    if count == 1:
+        return _run_alone(operations[0], first, sessions, registry, audit, now_ms)
+    numbers, seqs, _, bodies = zip(*operations, strict=True)
+    if len({*numbers}) < count and len({*zip(numbers, seqs, strict=True)}) < count:
         return None
-    _, names, *fields = zip(*bodies, strict=True)
-    signatures: list[Any] = [fields.pop()] if len(bodies[0]) == SIGNED_ROW else []
-    if not plain_columns(names, *fields) or len({*names}) < len(names):
+    _, names, contents, sizes, manifests, pieces, *signed = zip(*bodies, strict=True)
+    if not plain_contents(contents, sizes, manifests, pieces) or not plain_names(names):
         return None
-    if signatures and not are_for_first_versions(*signatures):
+    if len({*names}) < count or (signed and not are_for_first_versions(*signed)):
         return None
-    accounts = sessions.accounts(numbers)
-    if not registry.accounts.have_room(accounts, fields[_SIZE]):
+    actors, accounts = sessions.owners(numbers)
+    if not registry.accounts.have_room(accounts, sizes):
         return None
     homes = registry.homes(names)
-    if homes is None or sessions.is_tight(len(operations)):
+    if homes is None or sessions.is_tight(count):
         return None
-    labels = [""] * len(names), [""] * len(names)
-    end = signatures or [[b""] * len(names)]
-    if accounts:
-        abouts = [registry.about(sessions.actor(number)) for number in numbers]
-    else:
-        abouts = [registry.about(None)] * len(names)
-    files: list[NewName] = [*zip(names, *fields, *labels, *end, abouts, strict=True)]
-    replies = sessions.recall_many(numbers, seqs, lows, now_ms, bodies)
-    columns: list[Any] = [homes, range(first, first + len(names)), numbers, seqs, files]
-    columns += accounts or [None] * len(names), names, *fields, *signatures
-    if any(replies):  # some are repeats or refused
-        new = [reply is None for reply in replies]
-        columns = [[*compress(column, new)] for column in columns]
-    homes, positions, numbers, seqs, bound, publishers, *columns = columns
-    none = [""] * len(bound)
-    columns[_LABELS:_LABELS] = none, none
-    abouts = [file[-1] for file in bound] if registry.wall_ms else []
-    registry.bind(homes, columns, positions, publishers if accounts else (), abouts)
-    sessions.record_bound(numbers, seqs, bound, positions)
-    return [reply or file for reply, file in zip(replies, files, strict=True)]
+    none, signatures = repeat(""), signed[0] if signed else repeat(b"")
+    columns = names, contents, sizes, manifests, pieces, none, none, signatures
+    files: list[Any] = [*zip(*columns, abouts_of(registry.wall_ms, actors), strict=False)]
+    outcomes = files
+    new: Sequence[Any] = files, names, range(first, first + count), numbers, seqs, actors, accounts
+    if replies := sessions.recall_many(operations, now_ms):  # some are repeats or refused
+        runs = [at not in replies for at in range(count)]
+        homes, *new = ([*compress(column, runs)] for column in (homes, *new))
+        outcomes = [replies.get(at, file) for at, file in enumerate(files)]
+    files, names, positions, numbers, seqs, actors, accounts = new
+    registry.bind(files, homes, positions, accounts)
+    sessions.record_bound(numbers, seqs, files, positions)
+    audit.note_publishes(positions, actors, names)
+    return outcomes
 
 
 def _run_alone(
@@ -105,29 +98,32 @@ def _run_alone(
     position: int,
     sessions: SessionTable,
     registry: Registry,
+    audit: AuditTrail,
     now_ms: int,
-) -> Outcome | None:
+) -> list[Outcome] | None:
     """Run a single publish of a new name, or return None if it needs the general path. This is
     faster than a batch of one, which is what every entry of a lone client holds."""
     body: Any
     number, seq, low, body = operation
-    _, name, content, size, manifest_bytes, piece_bytes, *more = body
-    signature = more[0] if more else b""
-    about = registry.about(sessions.actor(number))
-    file: NewName = (name, content, size, manifest_bytes, piece_bytes, "", "", signature, about)
-    if more and not are_for_first_versions(more):
+    _, name, content, size, manifest_bytes, piece_bytes = body[:ROW]
+    signature = b""
+    if len(body) == SIGNED_ROW and not are_for_first_versions([signature := body[ROW]]):
         return None
-    if not is_plain((*file[:-2], False)) or not registry.is_free(name):
+    if not is_plain((name, content, size, manifest_bytes, piece_bytes, "", "", False)):
         return None
-    account = sessions.account(number)
-    if account is not None and not registry.accounts.has_room(account, size):
+    actor, account = sessions.owner(number)
+    if not registry.is_free(name) or not registry.accounts.has_room(account, size):
         return None
     try:
         reply = sessions.recall(number, seq, low, now_ms, body)
     except P2PError as error:
-        return error.to_wire()
+        return [error.to_wire()]
     if reply is not None:
-        return reply
+        return [reply]
+    about = registry.about(actor)
+    file: NewName = (name, content, size, manifest_bytes, piece_bytes, "", "", signature, about)
     registry.bind_one(file, position, account)
     sessions.record_bound((number,), (seq,), (file,), (position,))
-    return file
+    if actor is not None:
+        audit.note(position, actor, _PUBLISH, name, "v1")
+    return [file]

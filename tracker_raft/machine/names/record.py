@@ -65,8 +65,9 @@ def meta_of(wanted: Publish | NewFile) -> str:
 def bound(file: NewName) -> dict[str, Any]:
     """The ``ok`` map of the reply to a publish of the new name ``file``."""
     name, content, size, manifest_bytes, piece_bytes, owner, group, signature, about = file
-    numbers = size, manifest_bytes, piece_bytes
-    record = _to_wire(name, 1, content, *numbers, owner, group, signature, b"", about)
+    record = _to_wire(
+        name, 1, content, size, manifest_bytes, piece_bytes, owner, group, signature, b"", about
+    )
     return {"file": record, "created": True}
 
 
@@ -108,10 +109,14 @@ class Version(NamedTuple):
             fields += (), 0, *described.shown(self.about, self.signature)
         return FileRecord(name, *fields)
 
-    @property
-    def row(self) -> tuple[Any, ...]:
-        """The version as the tuple that is stored, without empty trailing fields."""
-        return row_of(self[:UNSIGNED], self.signature, self.account, self.about)
+    def to_wire(self, name: str, tags: Tags = ()) -> dict[str, Any]:
+        """Return the wire form of :meth:`record`, without making that."""
+        return _to_wire(name, *self, tags)
+
+
+def have_lineage(versions: Sequence[Version]) -> bool:
+    """Whether any of these versions has a parent or a descent."""
+    return any(len(one.about) > described.PLAIN_FIELDS for one in versions)
 
 
 def row_of(
@@ -140,7 +145,7 @@ class VersionHistory(NamedTuple):
 
     def pointer(self, tag: str = "") -> bytes:
         """Return the signed statement of where ``tag`` points, or empty bytes if there is none."""
-        return next((data for word, data in self.pointers if word == tag), b"")
+        return dict(self.pointers).get(tag, b"") if self.pointers else b""
 
     @property
     def signed_ms(self) -> int:
@@ -152,6 +157,8 @@ class VersionHistory(NamedTuple):
     def with_pointers(self, changed: Mapping[str, bytes]) -> VersionHistory:
         """Return a copy with the signed tag pointers in ``changed``. Empty pointers, and pointers
         of missing tags, are removed."""
+        if not self.pointers and not any(changed.values()):
+            return self
         left = {**dict(self.pointers), **changed}
         tags = {"": 0, **dict(self.tags)}
         pointers = sorted((tag, data) for tag, data in left.items() if data and tag in tags)
@@ -166,15 +173,19 @@ class VersionHistory(NamedTuple):
 
     def tagged(self, tag: str) -> int:
         """Return the version that ``tag`` refers to, or 0 if there is no such tag."""
-        return next((version for word, version in self.tags if word == tag), 0)
+        return dict(self.tags).get(tag, 0)
 
     def record(self, name: str, wanted: int | str | None) -> FileRecord:
         """Return the version with the number or tag ``wanted``, or the newest for None. Raises
         :class:`NotFound`."""
-        version = self.tagged(wanted) if isinstance(wanted, str) else wanted
         pointer = b"" if isinstance(wanted, int) else self.pointer(wanted or "")
+        return self.require(name, wanted).record(name, self.tags, pointer)
+
+    def require(self, name: str, wanted: int | str | None) -> Version:
+        """Return the version of which :meth:`record` makes a record. Raises :class:`NotFound`."""
+        version = self.tagged(wanted) if isinstance(wanted, str) else wanted
         if self.kept and (one := self.kept[-1] if version is None else self.find(version)):
-            return one.record(name, self.tags, pointer)
+            return one
         raise not_found(name, wanted, self)
 
     def to_wire(self, name: str, versions: Sequence[Version]) -> list[dict[str, Any]]:
@@ -187,14 +198,15 @@ class VersionHistory(NamedTuple):
         for one in versions[-RECORDS_MAX:]:
             has_all = len(self.tags) <= FEW_TAGS or one is versions[-1]
             tags = self.tags if has_all else own.get(one.version, ())
-            files.append(one.record(name, tags).to_wire())
+            files.append(one.to_wire(name, tags))
         return files
 
 
 @lru_cache(maxsize=4)  # one release reads the record of its name many times
 def unpack(packed: bytes) -> VersionHistory:
     highest, rows, *more = msgpack.unpackb(packed)
-    more[:2] = (tuple(map(tuple, pairs)) for pairs in more[:2])
+    if more:
+        more[:2] = [tuple(map(tuple, pairs)) for pairs in more[:2]]
     return VersionHistory(highest, [Version(*row) for row in rows], *more)
 
 
@@ -226,8 +238,9 @@ def _to_wire(
     signature: bytes = b"",
     account: bytes = b"",  # not for clients
     about: About = (),
+    tags: Tags = (),
 ) -> dict[str, Any]:
-    record = {
+    record: dict[str, Any] = {
         "name": name,
         "version": version,
         "content": content,
@@ -237,17 +250,17 @@ def _to_wire(
         "owner": owner,
         "group": group,
     }
+    if tags:
+        record["tags"] = dict(tags)
     if signature:
         record["signature"] = signature
-    if about:
-        record |= described.to_wire(about, signature)
-    return record
+    return described.add_to_wire(record, about, signature) if about else record
 
 
 def to_pack(history: VersionHistory) -> tuple[object, ...]:
     """Return a name's versions and tags as the tuple that msgpack stores."""
     highest, kept, tags, pointers, keep = history
-    rows = [one.row for one in kept]
+    rows = [one[:] if one.about else row_of(one[:UNSIGNED], *one[UNSIGNED:]) for one in kept]
     if keep:
         return highest, rows, tags, pointers, keep
     if pointers:
@@ -284,7 +297,8 @@ def require_expected(wanted: Tag | Untag, found: int) -> None:
 
 def require_next(name: str, signature: bytes, history: VersionHistory) -> None:
     """Raise :class:`Outdated` if a signature is not for the next version of ``name``."""
-    require_signed(name, signature, history.highest + 1, history.signed_ms)
+    if signature:
+        require_signed(name, signature, history.highest + 1, history.signed_ms)
 
 
 def require_signed(name: str, data: bytes, version: int, after_ms: int) -> None:

@@ -39,8 +39,7 @@ from tracker_raft.machine.access.accounts import Account, AccountTable
 from tracker_raft.machine.access.namespaces import View
 from tracker_raft.machine.legacy import retention7
 from tracker_raft.machine.names import record as naming
-from tracker_raft.machine.names.about import About, about_of, has_lineage
-from tracker_raft.machine.names.about import to_wire as about_to_wire
+from tracker_raft.machine.names.about import About, about_of, add_to_wire
 from tracker_raft.machine.names.backed_up import BackedUp
 from tracker_raft.machine.names.checks import check_files
 from tracker_raft.machine.names.content_index import ContentIndex
@@ -53,11 +52,12 @@ from tracker_raft.machine.names.record import (
     Version,
     VersionHistory,
     bound,
+    have_lineage,
     not_found,
     row_of,
 )
 from tracker_raft.machine.names.release_rules import ReleaseRules, StagedVersions
-from tracker_raft.machine.names.retention import DroppedContents, Uses, version_reasons
+from tracker_raft.machine.names.retention import DroppedContents, Uses, unretained, version_reasons
 from tracker_raft.machine.part import StatePart
 from tracker_raft.machine.settings import ReplicatedSettings
 from tracker_raft.machine.snapshot.digest import Digest
@@ -171,7 +171,7 @@ class Registry(StatePart):
             self._require_name(wanted.name)
             first = Version.of(self.next_version(wanted.name)[0], file, account.id)
             self._add(wanted.name, first)
-            return {"file": first.record(wanted.name, ()).to_wire(), "created": True}
+            return {"file": first.to_wire(wanted.name), "created": True}
         history = self._check_bound(wanted, signature)
         newest = history.kept[-1]
         is_repeat = newest.is_repeated_by(wanted)
@@ -179,14 +179,14 @@ class Registry(StatePart):
             self.accounts.require(account, newest.account != account.id, wanted.size)
         self._unseeded.forget(wanted.content)  # the publisher is about to serve it
         if is_repeat:
-            return {"file": newest.record(wanted.name, history.tags).to_wire(), "created": False}
+            return {"file": newest.to_wire(wanted.name, history.tags), "created": False}
         version = Version.of(history.highest + 1, file, account.id)
         if isinstance(wanted, Publish) and wanted.expected_newest:  # an undo
             version = self._rules.published_again(history, version)
         stay = self._staying(wanted.name, history, version.version)
         self._replace(wanted.name, history, version.version, [*stay, version], drops=True)
         self.note_retention(wanted.name)
-        return {"file": version.record(wanted.name, history.tags).to_wire(), "created": True}
+        return {"file": version.to_wire(wanted.name, history.tags), "created": True}
 
     def about(self, actor: Actor | None, meta: str = "") -> About:
         """Return the time, publisher and metadata to store with a version that ``actor`` publishes
@@ -219,7 +219,7 @@ class Registry(StatePart):
 
     def _has_rules(self, versions: Sequence[Version]) -> bool:
         """Whether the rules of pushes and rollouts can concern a change of these versions."""
-        return any(self._rule_rows) or any(has_lineage(one.about) for one in versions)
+        return any(self._rule_rows) or have_lineage(versions)
 
     def may_go(self, name: str, pressure: Pressure, newest: int | None = None) -> set[int]:
         """Return the versions of ``name`` that have no reason to stay under ``pressure``."""
@@ -231,9 +231,7 @@ class Registry(StatePart):
     def outdated(self, name: str) -> set[int]:
         """Return the versions that neither a tag nor the number of versions retains."""
         history = self.history(name)
-        if len(history.kept) <= (newest := self.versions_kept(history)):
-            return set()
-        return {version for version, why in version_reasons(history, newest, ()).items() if not why}
+        return {one.version for one in unretained(history, self.versions_kept(history))}
 
     def note_retention(self, name: str) -> None:
         """Record that the retention of ``name`` has been applied."""
@@ -362,7 +360,10 @@ class Registry(StatePart):
         newest = self.versions_kept(history) - 1 if is_newest else len(history.kept)
         if len(history.kept) <= newest:
             return history.kept
-        going = self.may_go(name, Pressure.RETENTION, newest)
+        if any(self._rule_rows):
+            going = self.may_go(name, Pressure.RETENTION, newest)
+        else:
+            going = {one.version for one in unretained(history, newest)}
         return [one for one in history.kept if one.version not in going]
 
     def _add(self, name: str, version: Version) -> None:
@@ -402,51 +403,43 @@ class Registry(StatePart):
     def bind_one(self, file: NewName, position: int, account: Account | None = None) -> None:
         """Publish version 1 of a name for which :meth:`is_free` is true. ``account`` is the
         publisher's."""
-        name, content = file[:2]
-        id = b"" if account is None else account.id
-        if account is not None and id:
-            account.names += 1
-            account.size += file[2]
-        row = row_of(file[1:-2], file[-2], id, file[-1])
-        packed = self._files[name] = self._pack((1, ((1, *row),)))
+        name, content = file[0], file[1]
+        (packed,) = self._first_records((file,), (account or self.accounts.nobody,))
+        self._files[name] = packed
         self._digest.add("file", name, packed)
         self._names.add(name)
         self._contents.add(content, name)
-        if self._unseeded:
-            self._unseeded.forget(content)
+        self._unseeded.forget(content)
         self._changes.published((name,), (packed,), (position,))
         self._count += 1
         self.versions += 1
 
+    def _first_records(self, files: Sequence[NewName], accounts: Sequence[Account]) -> list[bytes]:
+        """Return the record of each new name, and count it for its publisher."""
+        packed, pack = [], self._pack
+        for at, file in enumerate(files):
+            _, content, size, manifest_bytes, piece_bytes, owner, group, signature, about = file
+            if id := (account := accounts[at]).id:
+                account.names += 1
+                account.size += size
+            row = 1, content, size, manifest_bytes, piece_bytes, owner, group, signature, id, about
+            packed.append(pack((1, (row if about else row_of(row[:UNSIGNED], signature, id),))))
+        return packed
+
     def bind(
         self,
+        files: Sequence[NewName],
         homes: Homes,
-        columns: Sequence[Any],
         positions: Iterable[int],
-        accounts: Sequence[Account] = (),
-        abouts: Sequence[About] = (),
+        accounts: Sequence[Account],
     ) -> None:
         """Publish version 1 of many new names, into the shards that :meth:`homes` returned.
 
-        This is the most frequent change, so each step handles all names at once. ``columns`` has
-        one sequence for each field of :data:`~machine.names.record.NewName`, but none for the
-        signatures if there are none. ``positions`` locates the changes in the current entry.
-        ``accounts`` are the publishers', if the cluster has an identity. ``abouts`` has the last
-        field of each name, unless it is empty for all.
+        This is the most frequent change, so each step handles all names at once. ``positions``
+        locates the changes in the current entry, and ``accounts`` are the publishers'.
         """
-        names, contents, *others = columns
-        if accounts:
-            self.accounts.publish(accounts, others[0])
-        if accounts or abouts:
-            if len(columns) == UNSIGNED:
-                others.append(repeat(b""))
-            others.append([one.id for one in accounts] or repeat(b""))
-        if abouts:
-            others.append(abouts)
-        rows: Iterable[tuple[Any, ...]] = zip(repeat(1), contents, *others)
-        if not abouts and self.accounts.nobody in accounts:  # some have no certificate
-            rows = (row_of(row[:UNSIGNED], *row[UNSIGNED:]) for row in rows)
-        packed = [*map(self._pack, zip(repeat(1), zip(rows)))]
+        names, contents = [file[0] for file in files], [file[1] for file in files]
+        packed = self._first_records(files, accounts)
         set_each(homes, names, packed)
         self._digest.add_many([*zip(repeat("file"), names, packed)])
         self._names.update(names)
@@ -467,19 +460,18 @@ class Registry(StatePart):
         index, position = self._changes.place
         homes = None if wanted.meta else self.homes(wanted.names)
         signatures, about = wanted.whole_signatures, self.about(actor)
-        described = about_to_wire(about, wanted.signer)
+        described = add_to_wire({}, about, wanted.signer)
         if signatures and not are_for_first_versions(signatures):
             homes = None
         if homes is not None:
             numbers = wanted.sizes, wanted.manifest_bytes, wanted.piece_bytes
             labels = wanted.owners or repeat("", count), wanted.groups or repeat("", count)
-            signed = (signatures,) if signatures else ()
-            columns = wanted.names, wanted.content_ids, *numbers, *labels, *signed
+            ends = signatures or repeat(b""), repeat(about)
+            columns = wanted.names, wanted.content_ids, *numbers, *labels, *ends
             account = self._account_of(actor)
             self.accounts.require(account, count, sum(wanted.sizes))
-            accounts = [account] * count if account.id else []
-            abouts = [about] * count if about else []
-            self.bind(homes, columns, range(position, position + count), accounts, abouts)
+            new: list[NewName] = [*zip(*columns, strict=False)]
+            self.bind(new, homes, range(position, position + count), [account] * count)
             return {"versions": [1] * count, "unchanged": [], **described}
         each = (
             Publish(*file, meta=wanted.meta) if wanted.meta else file for file in wanted.files()
@@ -561,40 +553,40 @@ class Registry(StatePart):
         or :class:`LimitReached`."""
         name, tag = wanted.name, wanted.tag
         history = self.history(name)
-        record = history.record(name, wanted.version)
+        version = history.require(name, wanted.version)
         before = history.tagged(tag)
         naming.require_expected(wanted, before)
-        if before == record.version:
-            return {"file": record.to_wire(), "before": before, "changed": False}
+        if before == version.version:
+            return {"file": version.to_wire(name, history.tags), "before": before, "changed": False}
         if not before and len(history.tags) >= self._tags_max:
             raise LimitReached(
                 f"{name!r} has {len(history.tags)} tags, limit {self._tags_max}; "
                 f"{tag!r} was not added"
             )
         after_ms = time_of(history.pointer(tag))
-        naming.require_signed(f"{name}@{tag}", wanted.pointer, record.version, after_ms)
-        tags = tuple(sorted({**dict(history.tags), tag: record.version}.items()))
-        left = history._replace(tags=tags).with_pointers({tag: wanted.pointer})
-        if wanted.pointers or self._has_rules(history.kept):
-            left = left._replace(
-                kept=self._rules.tag_moved(history, wanted, record.version, by_push)
-            )
-        self.store(name, left)
+        naming.require_signed(f"{name}@{tag}", wanted.pointer, version.version, after_ms)
+        tags = tuple(sorted({**dict(history.tags), tag: version.version}.items()))
+        kept = history.kept
+        if wanted.pointers or self._has_rules(kept):
+            kept = self._rules.tag_moved(history, wanted, version.version, by_push)
+        left = VersionHistory(history.highest, kept, tags, history.pointers, history.keep)
+        self.store(name, left.with_pointers({tag: wanted.pointer}))
         self._note_move(f"{name}@{tag}", history.find(before))
-        self._changes.tagged(TAGGED, history.kept[-1].version, record, tag)
-        return {"file": replace(record, tags=tags).to_wire(), "before": before, "changed": True}
+        self._changes.tagged(TAGGED, history.kept[-1].version, name, version, tag)
+        return {"file": version.to_wire(name, tags), "before": before, "changed": True}
 
     def untag(self, wanted: Untag) -> dict[str, Any]:
         """Remove a tag. Raises :class:`NotFound` or :class:`Conflict`."""
         name, tag = wanted.name, wanted.tag
         history = self.history(name)
-        record = history.record(name, tag)
-        naming.require_expected(wanted, record.version)
+        version = history.require(name, tag)
+        naming.require_expected(wanted, version.version)
         tags = tuple(pair for pair in history.tags if pair[0] != tag)
         self.store(name, history._replace(tags=tags).with_pointers({}))
-        self._note_move(f"{name}@{tag}", history.find(record.version))
-        self._changes.tagged(UNTAGGED, history.kept[-1].version, record, tag)
-        return {"file": replace(record, tags=tags).to_wire()}
+        self._note_move(f"{name}@{tag}", version)
+        self._changes.tagged(UNTAGGED, history.kept[-1].version, name, version, tag)
+        record = version.record(name, tags, history.pointer(tag))
+        return {"file": record.to_wire()}
 
     def _note_move(self, reference: str, former: Version | None) -> None:
         if self._features.backup_contents and former is not None:
@@ -640,13 +632,13 @@ class Registry(StatePart):
             self._names.remove(name)
         if before and after and before[-1].version != after[-1].version:
             self._note_move(name, before[-1])
-        self._recount(before, after)
         self._changes.note(name, before, after)
         self.versions += len(after) - len(before)
+        self._recount(before, after)
         # Several versions of a name may have the same content; the index has the pair once. These
         # are dicts, because the order of a set is not deterministic.
-        contents_before = dict.fromkeys(record.content for record in before)
-        contents_after = dict.fromkeys(record.content for record in after)
+        contents_before = {record.content: None for record in before}
+        contents_after = {record.content: None for record in after}
         for content in contents_before:
             if content not in contents_after and self._contents.remove(content, name):
                 self._unseeded.forget(content)
@@ -661,10 +653,13 @@ class Registry(StatePart):
     def _recount(self, before: Sequence[Version], after: Sequence[Version]) -> None:
         """Update the publishers' accounts when a name's versions change from ``before`` to
         ``after``."""
+        shared = {one.version for one in before} & {one.version for one in after}
         for sign, versions in ((-1, before), (1, after)):
             for one in versions:
-                if one.account:
-                    self.accounts.charge(one.account, sign * (one is versions[-1]), sign * one.size)
+                is_newest, is_shared = one is versions[-1], one.version in shared
+                if one.account and (is_newest or not is_shared):
+                    size = 0 if is_shared else one.size
+                    self.accounts.charge(one.account, sign * is_newest, sign * size)
 
     # -- reads ------------------------------------------------------------------------------------
 

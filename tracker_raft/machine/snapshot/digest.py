@@ -19,10 +19,10 @@ that collide, and nothing relies on that.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from hashlib import blake2b
-from operator import itemgetter
-from typing import Any, Final, Protocol
+from operator import itemgetter, mul
+from typing import Any, Final, Protocol, TypeVar
 
 import msgpack
 
@@ -37,6 +37,9 @@ _BYTES: Final = 32
 
 
 _last = itemgetter(-1)
+_EMPTY: Final = blake2b(digest_size=_BYTES)
+"""A hash of nothing. To copy it takes less time than to make a new one."""
+T = TypeVar("T")
 
 
 def _hashed(value: Value) -> Value:
@@ -110,12 +113,11 @@ class Digest:
         self.remove_many(self._hashes(items), items)
 
     def _settle(self) -> None:
+        if not self._waiting:
+            return
         waiting, self._waiting = self._waiting, []
-        hashes = self._hashes([item for _, item in waiting])
-        self._total += sum(
-            number if sign > 0 else -number
-            for (sign, _), number in zip(waiting, hashes, strict=True)
-        )
+        signs, items = zip(*waiting, strict=True)
+        self._total += sum(map(mul, signs, self._hashes(items)))
         if self.watchers:
             for sign, item in waiting:
                 if sign > 0:
@@ -137,8 +139,11 @@ class Digest:
     def _hashes(self, items: Sequence[Item]) -> list[int]:
         if tuple in map(type, map(_last, items)):
             items = [(*item[:-1], _hashed(item[-1])) for item in items]
-        packed = map(self._pack, items)
-        digests = [blake2b(one, digest_size=_BYTES).digest() for one in packed]
+        digests, new = [], _EMPTY.copy
+        for packed in map(self._pack, items):
+            one = new()
+            one.update(packed)
+            digests.append(one.digest())
         return [*map(int.from_bytes, digests)]  # big-endian
 
     # -- reports of parts ------------------------------------------------------------------------
@@ -157,6 +162,12 @@ class Digest:
         if self.watchers:
             for item in items:
                 self._notify_removed(item)
+
+    def remove_known(self, known: int, item_of: Callable[[T], Item], row: T) -> None:
+        """Remove the item of ``row`` by its hash. Only a watcher needs the item itself."""
+        self._total -= known
+        if self.watchers:
+            self._notify_removed(item_of(row))
 
     # -- reading ---------------------------------------------------------------------------------
 

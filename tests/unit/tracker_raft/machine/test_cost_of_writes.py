@@ -6,6 +6,7 @@ import sys
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 from audited_machine import Audited
@@ -14,7 +15,10 @@ from machine_driver import content, join, publish, publish_many
 
 import tracker_raft
 from tracker_raft.machine import TrackerMachine
+from tracker_raft.machine.names.record import Version
 from tracker_raft.protocol import commands as ops
+from tracker_raft.protocol import wire
+from tracker_raft.protocol.entries import pack_entry
 from tracker_raft.versions import NEWEST
 
 PACKAGE = Path(tracker_raft.__file__).parent
@@ -135,3 +139,34 @@ def test_agents_cost_a_write_nothing_while_nothing_is_placed_and_their_leases_st
     for at_ms in (ends_ms - 1, ends_ms):
         driver.entry(driver.row(f"at{at_ms}"), at_ms=at_ms)
         assert (driver.machine.placements.progress.live("agent") is None) == (at_ms == ends_ms)
+
+
+def test_a_lone_publish_enters_few_functions() -> None:
+    driver = cluster()
+    for time_ms, name in enumerate("ab", 1):
+        entry = pack_entry(time_ms, [wire.pack(driver.row(name))], wall_ms=1)
+        calls = entered(partial(driver.machine.apply, driver.index + time_ms, entry))
+    assert driver.machine.counts()["files"] == 3
+    assert len(calls) <= 55
+
+
+def test_a_further_publish_in_an_entry_enters_no_further_function() -> None:
+    driver, counts = cluster(), []
+    sessions = [driver.open() for _ in range(20)]
+    for seq, count in enumerate((20, 20, 2), 1):
+        rows = [
+            wire.pack((one, seq, seq, ("publish", f"{seq}/{one}", content(f"{seq}"), 1, 9, 16384)))
+            for one in sessions[:count]
+        ]
+        entry = pack_entry(seq, rows, wall_ms=1)
+        counts.append(len(entered(partial(driver.machine.apply, driver.index + seq, entry))))
+    assert driver.machine.counts()["files"] == 43
+    assert counts[-1] == counts[-2]
+
+
+def test_a_write_makes_no_record_of_a_version_for_its_reply() -> None:
+    driver = cluster()
+    with patch.object(Version, "record", side_effect=AssertionError):
+        driver.ok(publish("model", "other weights", replace=True))
+        driver.ok(ops.Tag("model", "stable", 1).to_wire())
+        driver.ok(ops.Remove("model").to_wire())

@@ -134,7 +134,7 @@ def test_a_record_that_no_request_could_make_is_refused(
     driver: Driver, tmp_path: Path, field: int, value: object
 ) -> None:
     """Broken: a crafted backup brings names into a cluster that it refuses from everybody."""
-    record: list[object] = ["good", bytes(32), 1, 1, 16384, "", ""]
+    record: list[object] = ["good", bytes(32), 1, 1, 16384, "", "", b"", ()]
     record[field] = value
     driver.machine._registry.bind_one(tuple(record), 0)  # type: ignore[arg-type]
     path = crafted(driver.machine, tmp_path / "crafted")
