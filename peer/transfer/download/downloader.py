@@ -25,7 +25,7 @@ import random
 import threading
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from dataclasses import asdict, replace
+from dataclasses import fields, replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Protocol
@@ -872,13 +872,9 @@ class Download:
                 is_cut_off = not (moment.peers or gain_bytes_s or self.swarm.done or self._works())
                 trouble = self._peers.first_trouble() if is_cut_off else ""
                 taken = self._peers.bytes_by_peer
-            moment = AgentProgress(
-                **asdict(moment),
-                travel_bytes_s=travel_bytes_s,
-                trouble=trouble,
-                bytes_by_peer=taken,
-            )
-            self._progress(replace(moment, rate_bytes_s=gain_bytes_s))
+            told = {one.name: getattr(moment, one.name) for one in fields(moment)}
+            told.update(rate_bytes_s=gain_bytes_s, travel_bytes_s=travel_bytes_s)
+            self._progress(AgentProgress(**told, trouble=trouble, bytes_by_peer=taken))
         else:
             self._progress(replace(moment, rate_bytes_s=travel_bytes_s))
 
