@@ -30,7 +30,7 @@ import shlex
 import stat
 import sys
 import unicodedata
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -86,18 +86,29 @@ def space_of(directory: Path) -> os.statvfs_result | None:
     return status if status.f_blocks else None
 
 
-@contextlib.contextmanager
-def explained(what: str) -> Iterator[None]:
+def explained(what: str) -> contextlib.AbstractContextManager[None]:
     """Turn an :class:`OSError` into a :class:`LocalError` that says what was attempted."""
-    try:
-        yield
-    except OSError as error:
+    return _Explained(what)
+
+
+class _Explained:
+    """A generator would cost several times as much, and a store enters this for every call."""
+
+    def __init__(self, what: str) -> None:
+        self._what = what
+
+    def __enter__(self) -> None:
+        return None
+
+    def __exit__(self, _kind: object, error: BaseException | None, _trace: object) -> None:
+        if not isinstance(error, OSError):
+            return
         is_named = isinstance(error.filename, str | bytes | os.PathLike)  # not a descriptor
         where = f" {os.fsdecode(error.filename)}:" if is_named and error.filename else ""
         why = error.strerror or str(error)
         if error.errno == errno.ENOSPC and where:  # creating a file has failed
             why += " (or no inode: see 'df -i')"
-        raise LocalError(f"cannot {what}:{where} {why}") from error
+        raise LocalError(f"cannot {self._what}:{where} {why}") from error
 
 
 def exists(path: Path) -> bool:
