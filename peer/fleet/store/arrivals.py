@@ -17,7 +17,7 @@ from peer.fleet.store.changes import Changes
 from peer.fleet.store.files import ContentFiles, files_of
 from peer.fleet.store.integrity import Integrity
 from peer.fleet.store.inventory import Inventory
-from peer.fleet.store.layout import ContentDirectory, StoreLayout
+from peer.fleet.store.layout import ARRIVED, ContentDirectory, StoreLayout
 from peer.fleet.store.room import Occasion, Room
 from peer.fleet.store.verification import stored_mode
 from peer.reading.checked_file import PublishedFile
@@ -56,7 +56,7 @@ class Arrivals:
     def place_for(self, content: bytes) -> Path:
         entry = self._layout.incoming(content)
         with self._changes.of():
-            self._disk.mkdir(entry.path, exist_ok=True)
+            self._disk.mkdir(entry.place, exist_ok=True)
             self._take_arrived(entry)
         return entry.arrived
 
@@ -81,7 +81,7 @@ class Arrivals:
         with self._changes.of(content):
             self._changes.demote([self._layout.stored(content)])
             self._room.make(content, replaces, new, limit_bytes, occasion, directories)
-            self._disk.mkdir(entry.path, exist_ok=True)
+            self._disk.mkdir(entry.place, exist_ok=True)
             entry.set_base(False)
             missing = self._open(entry, encoded)
             if missing > self._room.writable_bytes():
@@ -114,7 +114,7 @@ class Arrivals:
                 return set()  # the agent has come first
             if not self._room.make_spare(new, limit_bytes, evict_bases=False):
                 return None
-            self._disk.mkdir(entry.path, exist_ok=True)
+            self._disk.mkdir(entry.place, exist_ok=True)
             entry.set_base(True)
             entry.add_name(name)
             self._open(entry, encoded)
@@ -181,8 +181,9 @@ class Arrivals:
         inherited: Inherited = tuple,
     ) -> None:
         """Hash the files of a content that are here already."""
-        with self._changes.of():
-            self._take_arrived(entry)
+        if entry.exists():  # an earlier fetch has begun
+            with self._changes.of():
+                self._take_arrived(entry)
         if absent := self._layout.absent(new.by_key):  # other contents may have lost them
             self._changes.take_out(dict.fromkeys(absent))
         if len(absent) < len(new.by_key):
@@ -191,12 +192,12 @@ class Arrivals:
 
     def _open(self, entry: ContentDirectory, encoded: bytes) -> int:
         """Write the manifest, which reserves the room. Returns the bytes that are missing."""
-        if self._disk.read(entry.manifest) != encoded:
+        if entry.read_manifest() != encoded:
             # A power cut took the manifest, so what had arrived was not hashed.
             if self._disk.exists(entry.arrived):
                 self._disk.remove(entry.arrived)
             self._disk.replace(entry.manifest, encoded, sync=False)
-        self._disk.set_time(entry.manifest)
+        entry.set_used()
         entry.set_verified(synced=False)
         failpoints.reach("store.reserved")
         return self._take_arrived(entry) or 0
@@ -235,7 +236,7 @@ class Arrivals:
 
     def _is_empty(self, entry: ContentDirectory) -> bool:
         try:
-            return not self._disk.names(entry.path)
+            return not self._disk.names(entry.place)
         except FileNotFoundError:
             return False
 
@@ -247,7 +248,7 @@ class Arrivals:
             if not stored.exists():
                 self._finish(entry, missing)
             stored.add_name(name)
-            self._disk.set_time(stored.manifest)
+            stored.set_used()
 
     def _finish(self, entry: ContentDirectory, missing: int | None) -> None:
         """Move an incoming content among the stored ones. Raises :class:`LocalError` if bytes or
@@ -272,12 +273,13 @@ class Arrivals:
         found = self._inventory.manifest(entry)
         if found is None:
             return None
-        manifest, umask, missing = found[0], current_umask(), dict[bytes, int]()
-        keys, arrived = self._inventory.keys(manifest), str(entry.arrived)
+        manifest, missing = found[0], dict[bytes, int]()
+        keys, arrived = self._inventory.keys(manifest), f"{entry.place}/{ARRIVED}"
         # A file that another fetch adds meanwhile must not be replaced: it may be served already.
         absent = set[bytes]() if self._disk.exists(arrived) else self._layout.absent(keys)
         set_aside = self._layout.all_damaged()
         mtime_ns: int | None = None
+        umask: int | None = None
         for file, key in zip(manifest.files, keys, strict=True):
             if file.size and key in absent:
                 missing[key] = file.size
@@ -297,6 +299,7 @@ class Arrivals:
                     missing[key] = file.size
                     continue
                 self._disk.sync(source)
+            umask = current_umask() if umask is None else umask
             mode = stored_mode(executable=file.executable, umask=umask)
             mtime_ns = self._layout.add_file(source, key, mode, mtime_ns)
             self._inventory.accept([key])

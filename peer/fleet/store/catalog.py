@@ -195,7 +195,7 @@ class Catalog:
         else:
             self._known[content] = new
         self._index(content, new)
-        if old is None or new is None or _but_use(old) != _but_use(new):
+        if old is None or new is None or _with_use(old, new.described.used_s) != new:
             self._revision += 1
             self._tell()
             self._history.append(content)
@@ -251,7 +251,7 @@ class Catalog:
 
     def having(self, keys: Collection[bytes]) -> list[Known]:
         """The contents that have one of these files."""
-        if not (used := set(keys) - self.unused(keys)):
+        if not keys or not (used := set(keys) - self.unused(keys)):
             return []
         return [one for one in self.all() if not one.files.by_key.keys().isdisjoint(used)]
 
@@ -283,5 +283,7 @@ class Catalog:
             return self._snapshot
 
 
-def _but_use(known: Known) -> Known:
-    return replace(known, described=replace(known.described, used_s=0.0))
+def _with_use(known: Known, used_s: float) -> Known:
+    if known.described.used_s == used_s:
+        return known
+    return replace(known, described=replace(known.described, used_s=used_s))

@@ -11,7 +11,6 @@ import threading
 from collections.abc import Callable, Generator, Iterable, Sequence
 from contextlib import closing, suppress
 from functools import partial
-from pathlib import Path
 from typing import Final
 
 from peer.files.scan import Scanned
@@ -53,12 +52,14 @@ class Integrity:
         """Return the files of a stored content after hashing any that are in doubt, or None if it
         is not whole. See :meth:`~peer.fleet.store.ContentStore.find`."""
         entry = self._layout.stored(content)
-        if self._is_doubtful(entry):
-            with suppress(FileNotFoundError), entry.alone():  # once for all that ask
-                if self._is_doubtful(entry):
-                    self.verify(entry)
         if not entry.exists():
             return None
+        if self._is_doubtful(entry):
+            with suppress(FileNotFoundError), entry.alone():  # once for all that ask
+                if entry.exists() and self._is_doubtful(entry):
+                    self.verify(entry)
+            if not entry.exists():
+                return None
         found = self._inventory.find(entry)
         if found is None:
             with suppress(FileNotFoundError), entry.alone():  # it has left
@@ -67,7 +68,7 @@ class Integrity:
         return found
 
     def _is_doubtful(self, entry: ContentDirectory) -> bool:
-        return entry.exists() and not entry.is_trusted() and entry.content not in self._unrecorded
+        return not entry.is_trusted() and entry.content not in self._unrecorded
 
     def verify(
         self,
@@ -228,7 +229,7 @@ class Integrity:
             if len(files) > SYNCED_FILES_MAX:
                 self._disk.sync_all(self._layout.top)
             else:
-                directories = {str(Path(file).parent) for file in files}
+                directories = {file.rpartition("/")[0] for file in files}
                 for place in (*sorted(files), *sorted(directories)):
                     self._disk.sync(place)
                 self._layout.sync_entries(entries)

@@ -5,6 +5,8 @@ from __future__ import annotations
 import os
 import stat
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
+from functools import lru_cache
+from typing import Final
 
 from peer.content.manifest import Manifest, content_id, decode
 from peer.files.hash_cache import same_but_change_time, stamps_of
@@ -13,6 +15,10 @@ from peer.fleet.store.file_times import is_marked, state_of
 from peer.fleet.store.files import ContentFiles, file_keys, files_of
 from peer.fleet.store.layout import ContentDirectory, StoreLayout
 from tracker_raft.support.structs import dataclass
+
+SMALL_BYTES: Final = 4096
+"""Several manifests up to this size stay decoded, because their fetches run side by side."""
+_decode_small: Final = lru_cache(maxsize=32)(decode)
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,13 +86,13 @@ class Inventory:
 
     def manifest(self, entry: ContentDirectory) -> tuple[Manifest, bytes] | None:
         """The manifest of a content, and its encoding; None if it is missing or damaged."""
-        encoded = entry.disk.read(entry.manifest)
-        if encoded is None or content_id(encoded) != entry.content:
+        content, encoded = entry.content, entry.read_manifest()
+        if encoded is None or content_id(encoded) != content:
             return None
-        if (last := self._last) is not None and last[0] == entry.content:
+        if (last := self._last) is not None and last[0] == content:
             return last[1], encoded
-        manifest = decode(encoded)
-        self.remember(entry.content, manifest)
+        manifest = _decode_small(encoded) if len(encoded) <= SMALL_BYTES else decode(encoded)
+        self.remember(content, manifest)
         return manifest, encoded
 
     def remember(self, content: bytes, manifest: Manifest) -> None:

@@ -48,7 +48,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import field
 from pathlib import Path
 
-from peer.fleet.store.disk import DISK, Disk
+from peer.fleet.store.disk import DISK, Disk, Place
 from peer.fleet.store.file_times import mark
 from tracker_raft.errors import LocalError
 from tracker_raft.support.structs import dataclass
@@ -64,6 +64,7 @@ files must be wanted, and the directory may have ``LISTED_BYTES`` (about ten ent
 _STAMP_STEPS_NS = (1000, 2 * 10**9)
 """The steps by which the lock file's time advances to signal a change. The second is for file
 systems with coarse times."""
+ARRIVED = "content"
 _SYNCED = b"synced\n"
 _ID = re.compile("[0-9a-f]{64}")
 """Matches the name of a stored file or content. The store ignores other names."""
@@ -74,57 +75,75 @@ class ContentDirectory:
     """The directory of one content, in ``contents`` or ``incoming``. Its methods raise
     :class:`OSError`."""
 
-    path: Path
+    place: Place
+    """The directory. The methods join strings, because a ``Path`` costs more than a ``stat``."""
     disk: Disk = field(default=DISK, compare=False, repr=False)
 
     @property
+    def path(self) -> Path:
+        return Path(self.place)
+
+    @property
     def content(self) -> bytes:
-        return bytes.fromhex(self.path.name)
+        return bytes.fromhex(str(self.place).rpartition("/")[2])
 
     @property
     def manifest(self) -> Path:
-        return self.path / "manifest"
+        return Path(self._manifest)
+
+    @property
+    def _manifest(self) -> str:
+        return f"{self.place}/manifest"
 
     @property
     def arrived(self) -> Path:
         """The destination of a fetch."""
-        return self.path / "content"
+        return Path(self.place, ARRIVED)
 
     @property
-    def pinned(self) -> Path:
-        return self.path / "pinned"
+    def pinned(self) -> str:
+        return f"{self.place}/pinned"
 
     def exists(self) -> bool:
-        return self.disk.exists(self.manifest)
+        return self.disk.exists(self._manifest)
+
+    def read_manifest(self) -> bytes | None:
+        return self.disk.read(self._manifest)
+
+    def set_used(self) -> None:
+        self.disk.set_time(self._manifest)
 
     def used_s(self) -> float:
-        return self.disk.stat(self.manifest).st_mtime
+        return self.disk.stat(self._manifest).st_mtime
 
     def verified_s(self) -> float:
         """Return when the whole content was last verified, or 0 if it never was."""
         try:
-            return self.disk.stat(self.path / "verified").st_mtime
+            return self.disk.stat(f"{self.place}/verified").st_mtime
         except FileNotFoundError:
             return 0.0
 
     def is_trusted(self) -> bool:
         """Return whether the content's last verification still holds: it was synced, or the machine
         has not restarted since."""
-        return self.disk.read(self.path / "verified") in (_SYNCED, self.disk.boot_id())
+        return self.disk.read(f"{self.place}/verified") in (_SYNCED, self.disk.boot_id())
 
     def is_synced(self) -> bool:
-        return self.disk.read(self.path / "verified") == _SYNCED
+        return self.disk.read(f"{self.place}/verified") == _SYNCED
 
     def set_verified(self, *, synced: bool) -> None:
         """Record that everything here of this content has just been verified. A power cut does not
         bring back an earlier claim that it is synced."""
-        mark = _SYNCED if synced else self.disk.boot_id()
-        self.disk.replace(self.path / "verified", mark, sync=synced or self.is_synced())
-        self.disk.unlink(self.path / "verifying", missing_ok=True)
+        place, mark = f"{self.place}/verified", _SYNCED if synced else self.disk.boot_id()
+        if (before := self.disk.read(place)) == mark and not synced:
+            self.disk.set_time(place)
+        else:
+            self.disk.replace(place, mark, sync=synced or before == _SYNCED)
+        self.disk.unlink(f"{self.place}/verifying", missing_ok=True)
 
     def set_synced(self) -> None:
         """Record that the verified content has been synced to disk."""
-        place = self.path / "verified"
+        place = f"{self.place}/verified"
         verified_ns = self.disk.stat(place).st_mtime_ns if self.disk.exists(place) else None
         self.disk.replace(place, _SYNCED, sync=True, mtime_ns=verified_ns)
 
@@ -139,27 +158,27 @@ class ContentDirectory:
     def is_base(self) -> bool:
         """Return whether a push left this content as a base for deltas. Ask only of an incoming
         content, because release 0.4.0 stores a base without removing its mark."""
-        return self.disk.exists(self.path / "base") and not self.is_damaged()
+        return self.disk.exists(f"{self.place}/base") and not self.is_damaged()
 
     def set_base(self, base: bool) -> None:
-        self._mark(self.path / "base", base)
+        self._mark(f"{self.place}/base", base)
 
     def is_damaged(self) -> bool:
-        return self.disk.exists(self.path / "damaged")
+        return self.disk.exists(f"{self.place}/damaged")
 
     def set_damaged(self) -> None:
         """Mark the content as damaged and no longer verified. One rename does both, and works on a
         full disk."""
         try:
-            self.disk.rename(self.path / "verified", self.path / "damaged")
+            self.disk.rename(f"{self.place}/verified", f"{self.place}/damaged")
         except FileNotFoundError:
-            self._mark(self.path / "damaged", wanted=True)
-        self.disk.sync(self.path)
+            self._mark(f"{self.place}/damaged", wanted=True)
+        self.disk.sync(self.place)
 
     def set_repaired(self) -> None:
-        self._mark(self.path / "damaged", wanted=False)
+        self._mark(f"{self.place}/damaged", wanted=False)
 
-    def _mark(self, place: Path, wanted: bool) -> None:
+    def _mark(self, place: str, wanted: bool) -> None:
         if wanted and not self.disk.exists(place):
             self.disk.create(place)
         elif not wanted and self.disk.exists(place):
@@ -167,11 +186,11 @@ class ContentDirectory:
 
     def reached(self) -> int:
         """The piece with which the next verification goes on."""
-        text = self.disk.read(self.path / "verifying") or b""
+        text = self.disk.read(f"{self.place}/verifying") or b""
         return int(text) if text.isdigit() else 0
 
     def set_reached(self, piece: int) -> None:
-        self.disk.replace(self.path / "verifying", b"%d" % piece, sync=False)
+        self.disk.replace(f"{self.place}/verifying", b"%d" % piece, sync=False)
 
     def allocated(self) -> int:
         """Return the bytes that this directory takes on disk, without the content's files in
@@ -179,7 +198,7 @@ class ContentDirectory:
         return allocated_below(self.path, self.disk)
 
     def names(self) -> tuple[str, ...]:
-        text = (self.disk.read(self.path / "names") or b"").strip(b"\0")  # zeros: a power cut
+        text = (self.disk.read(f"{self.place}/names") or b"").strip(b"\0")  # zeros: a power cut
         return tuple(text.decode("utf-8", "replace").splitlines())
 
     def add_name(self, name: str) -> None:
@@ -188,7 +207,7 @@ class ContentDirectory:
             text = "".join(f"{one}\n" for one in (*names, name))
             # The first name has nothing to lose, and is synced with the content.
             sync = bool(names) or self.is_synced()
-            self.disk.replace(self.path / "names", text.encode(), sync=sync)
+            self.disk.replace(f"{self.place}/names", text.encode(), sync=sync)
 
     def lock(self, *, exclusive: bool) -> int | None:
         """A descriptor that holds a lock on the manifest until it is closed; None if there is no
@@ -196,7 +215,7 @@ class ContentDirectory:
         while True:  # the manifest may be replaced before its lock is taken
             try:
                 fd = forks.uninherited(
-                    lambda: self.disk.open(self.manifest, os.O_RDONLY | os.O_NOFOLLOW)
+                    lambda: self.disk.open(self._manifest, os.O_RDONLY | os.O_NOFOLLOW)
                 )
             except FileNotFoundError:
                 return None
@@ -204,7 +223,7 @@ class ContentDirectory:
                 if not exclusive:
                     locks.lock(fd, shared=True)
                 is_locked = not exclusive or locks.try_lock(fd)
-                if is_locked and os.path.samestat(os.fstat(fd), self.disk.stat(self.manifest)):
+                if is_locked and os.path.samestat(os.fstat(fd), self.disk.stat(self._manifest)):
                     return fd
             except FileNotFoundError:
                 os.close(fd)
@@ -220,7 +239,7 @@ class ContentDirectory:
     def alone(self) -> Iterator[None]:
         """Hold an exclusive lock on this directory during the block. Other threads and processes
         that call this wait."""
-        fd = forks.uninherited(lambda: self.disk.open(self.path, os.O_RDONLY | os.O_DIRECTORY))
+        fd = forks.uninherited(lambda: self.disk.open(self.place, os.O_RDONLY | os.O_DIRECTORY))
         with locks.locked(fd):
             yield
 
@@ -244,6 +263,7 @@ class StoreLayout:
         self._damaged = top / "damaged"
         self._placed = top / "placed"
         self._lock = top / "lock"
+        self._stamped = [*map(str, (self._lock, self._contents, self._incoming, self._placed))]
         self._is_complete = False
 
     def check(self) -> bool:
@@ -312,7 +332,7 @@ class StoreLayout:
         """Return inodes and times that reveal changes to the store. They differ after each
         :meth:`stamp`, and when a content has come or gone."""
         found: list[tuple[int, int] | None] = []
-        for place in (self._lock, self._contents, self._incoming, self._placed):
+        for place in self._stamped:
             try:
                 status = self.disk.stat(place, follow=True)
                 found.append((status.st_ino, status.st_mtime_ns))
@@ -335,10 +355,10 @@ class StoreLayout:
                 return
 
     def stored(self, content: bytes) -> ContentDirectory:
-        return ContentDirectory(self._contents / content.hex(), self.disk)
+        return ContentDirectory(f"{self._contents}/{content.hex()}", self.disk)
 
     def incoming(self, content: bytes) -> ContentDirectory:
-        return ContentDirectory(self._incoming / content.hex(), self.disk)
+        return ContentDirectory(f"{self._incoming}/{content.hex()}", self.disk)
 
     def ids(self) -> tuple[set[bytes], set[bytes]]:
         """Return the content ids of the directories in ``contents`` and in ``incoming``, even of
@@ -359,7 +379,7 @@ class StoreLayout:
     def all_removed(self) -> list[ContentDirectory]:
         """Return the removed contents whose files have not been deleted yet."""
         ids = sorted(self._ids(self._removed))
-        return [ContentDirectory(self._removed / one.hex(), self.disk) for one in ids]
+        return [ContentDirectory(f"{self._removed}/{one.hex()}", self.disk) for one in ids]
 
     def move_to_stored(self, entry: ContentDirectory) -> None:
         """Move a content's directory to ``contents``, once all of its files are here."""
@@ -373,10 +393,10 @@ class StoreLayout:
         self._move(entry, self._removed)
 
     def _move(self, entry: ContentDirectory, directory: Path) -> None:
-        target = directory / entry.path.name
+        target = f"{directory}/{entry.content.hex()}"
         if self.disk.exists(target):  # without a manifest, so of no use
             self.disk.remove(target)
-        self.disk.rename(entry.path, target)
+        self.disk.rename(entry.place, target)
 
     def sync_stored(self) -> None:
         """Sync ``contents`` and ``incoming``, so that moves between them survive a power cut."""
@@ -387,10 +407,10 @@ class StoreLayout:
         """Sync the manifests, names and pins of these contents, and the list of directories in
         ``files``."""
         for entry in entries:
-            self.disk.sync(entry.manifest)
-            if self.disk.exists(entry.path / "names"):
-                self.disk.sync(entry.path / "names")
-            self.disk.sync(entry.path)
+            self.disk.sync(f"{entry.place}/manifest")
+            if self.disk.exists(names := f"{entry.place}/names"):
+                self.disk.sync(names)
+            self.disk.sync(entry.place)
         self.sync_stored()
         self.disk.sync(self._files)
         self.disk.sync(self.top)

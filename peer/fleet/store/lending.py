@@ -72,7 +72,7 @@ class Loans:
     def _mark(self, content: bytes) -> bool:
         entry = self._layout.stored(content)
         try:
-            self._disk.set_time(entry.manifest)
+            entry.set_used()
             if not self._disk.exists(entry.path / LENT):
                 self._disk.replace(entry.path / LENT, b"", sync=False)
         except OSError:

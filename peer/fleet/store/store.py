@@ -151,11 +151,12 @@ class ContentStore:
         with self._reading():
             return self._catalog.changed_since(revision)
 
-    def snapshot(self) -> Snapshot:
-        """Return the store's current contents. This waits for a running eviction, so the result has
-        no content that the guard released before this call."""
+    def snapshot(self, *, wait: bool = True) -> Snapshot:
+        """Return the store's current contents. With ``wait``, this waits for a running eviction, so
+        the result has no content that the guard released before this call."""
         with self._reading():
-            self._layout.wait_for_changes()
+            if wait:
+                self._layout.wait_for_changes()
             return self._catalog.snapshot()
 
     def read_again(self) -> None:
@@ -263,7 +264,7 @@ class ContentStore:
 
     def _record_use(self, entry: ContentDirectory) -> None:
         try:
-            self.disk.set_time(entry.manifest)
+            entry.set_used()
         except OSError as error:  # reading needs no write
             _log.info("the use of %s was not recorded: %s", entry.path, error)
         self._catalog.note([entry.content])

@@ -72,7 +72,7 @@ class BindingFiles:
 
     def read_stored(self, key: str) -> bytes:
         """Return the store's own binding file for ``key``, even if a spare file has replaced it."""
-        return self._disk.read(self._directory / key) or b""
+        return self._disk.read(f"{self._directory}/{key}") or b""
 
     @contextmanager
     def locked(self) -> Iterator[None]:
@@ -89,9 +89,9 @@ class BindingFiles:
         """Write a binding file into the store, and remove its spare copies. Empty ``data`` removes
         the file, which needs no room."""
         if data:
-            self._disk.replace(self._directory / key, data, sync=True, mode=0o600)
+            self._disk.replace(f"{self._directory}/{key}", data, sync=True, mode=0o600)
         else:
-            self._disk.unlink(self._directory / key, missing_ok=True)
+            self._disk.unlink(f"{self._directory}/{key}", missing_ok=True)
             self._disk.sync(self._directory)
         for place in self._spares(key):
             if self._read_own(place):
@@ -112,7 +112,7 @@ class BindingFiles:
         if not (stored := self.read_stored(key)):
             return False
         head = hashlib.sha256(stored).digest() + (self.read(key).serial + 1).to_bytes(_SERIAL_BYTES)
-        for place in self._spares(key):
+        for place in map(Path, self._spares(key)):
             try:
                 self._disk.make_directories(place.parent.parent, sync=True)
                 require_own_directory(place.parent.parent)
@@ -129,10 +129,10 @@ class BindingFiles:
         store = hashlib.sha256(bytes(self._store.resolve())).hexdigest()[:32]
         return [f"{one}/bindings/{store}-" for one in (user_state(), *user_runtime()) if one]
 
-    def _spares(self, key: str) -> list[Path]:
-        return [Path(prefix + key) for prefix in self._spare_prefixes]
+    def _spares(self, key: str) -> list[str]:
+        return [prefix + key for prefix in self._spare_prefixes]
 
-    def _read_own(self, place: Path) -> bytes:
+    def _read_own(self, place: str) -> bytes:
         """Return the bytes of a file, or empty bytes if it is missing, unreadable or another
         user's."""
         try:

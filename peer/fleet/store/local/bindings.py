@@ -85,7 +85,8 @@ def with_binding(
     ):
         return list(known)
     content = new.record.content
-    older = [] if is_durable(content) else [o for o in same if o.record.content != content]
+    others = [one for one in same if one.record.content != content]
+    older = others if others and not is_durable(content) else []
     here = [one for one in older if is_here(one.record.content)]
     durable = [one for one in here if is_durable(one.record.content)]
     before = [one for one in here if one in (*here[:1], *durable[:1])]

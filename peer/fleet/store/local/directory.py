@@ -98,11 +98,11 @@ def with_servers(readers: Readers | None, group: int | None, paths: Path | None)
 
 def top_of(store: Path, disk: Disk = DISK) -> Path:
     """The directory of the paths, which may not exist yet. Raises :class:`OSError`."""
-    place = store / PATHS
+    place = f"{store}/{PATHS}"
     with suppress(FileNotFoundError):
         if stat.S_ISLNK(disk.stat(place).st_mode):
             return Path(disk.read_link(place))
-    return place
+    return store / PATHS
 
 
 def prepare(store: Path, directory: Path | None, readers: Readers, disk: Disk = DISK) -> Path:
@@ -138,7 +138,7 @@ def _is_prepared(store: Path, top: Path, readers: Readers, disk: Disk) -> bool:
     """Return whether ``top`` is set up for the paths of ``store`` and for ``readers``. That ends
     when somebody deletes the directory or the store, or changes who may use it."""
     try:
-        is_open = disk.stat(top / VERSIONS).st_mode & stat.S_IXOTH
+        is_open = disk.stat(f"{top}/{VERSIONS}").st_mode & stat.S_IXOTH
         is_safe = not disk.stat(top, follow=True).st_mode & (stat.S_IWGRP | stat.S_IWOTH)
     except (FileNotFoundError, NotADirectoryError):
         return False

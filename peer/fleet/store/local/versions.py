@@ -78,7 +78,7 @@ class VersionPaths:
 
     def _place(self, content: bytes) -> Path:
         with explained(f"find the paths of {self._store.directory}"):
-            return top_of(self._store.directory, self._disk) / VERSIONS / content.hex()
+            return top_of(self._store.directory, self._disk).joinpath(VERSIONS, content.hex())
 
     def all(self) -> set[bytes]:
         """The contents that have a path, or the beginning of one."""
@@ -112,7 +112,7 @@ class VersionPaths:
     def touch(self, content: bytes) -> None:
         """Record that the content was used now, if the disk allows. This raises nothing."""
         try:
-            self._disk.set_time(self._layout.stored(content).manifest)
+            self._layout.stored(content).set_used()
         except OSError as error:  # evicted a moment ago, or the disk is read-only
             _log.debug("the use of %s is not recorded: %s", content.hex(), error)
 
@@ -229,7 +229,7 @@ class VersionPaths:
                 if not tree.is_finished(look):
                     tree.finish()
                     continue
-                self._disk.replace(entry.path / LINKED, msgpack.packb(stamp), sync=False)
+                self._disk.replace(f"{entry.place}/{LINKED}", msgpack.packb(stamp), sync=False)
             except OSError as error:  # the path is right, and the next call compares it again
                 _log.info("the path %s is not stamped: %s", place, error)
             return stamp
@@ -252,7 +252,7 @@ class VersionPaths:
         """Return the saved fingerprint of a path if the path still matches it, and otherwise
         None."""
         try:
-            watched, digest = msgpack.unpackb(self._disk.read(entry.path / LINKED) or b"")
+            watched, digest = msgpack.unpackb(self._disk.read(f"{entry.place}/{LINKED}") or b"")
             stamp = _Stamp([*map(str, watched)], digest)
             return stamp if self._holds(stamp, entry, place) else None
         except (ValueError, TypeError, msgpack.UnpackException):
@@ -283,7 +283,7 @@ class VersionPaths:
         better missing than wrong."""
         disk, inventory = self._disk, Inventory(self._layout)
         with suppress(FileNotFoundError), entry.alone():  # it may be whole again by now
-            if disk.read(entry.path / LINKED) == _DAMAGED:
+            if disk.read(f"{entry.place}/{LINKED}") == _DAMAGED:
                 return
             if (found := inventory.manifest(entry)) is None:
                 return
@@ -294,4 +294,4 @@ class VersionPaths:
                 if is_suspect and is_damaged(target, file, manifest.piece_bytes, disk):
                     with writable(target, disk):
                         disk.unlink(target)
-            disk.replace(entry.path / LINKED, _DAMAGED, sync=False)
+            disk.replace(f"{entry.place}/{LINKED}", _DAMAGED, sync=False)
