@@ -24,6 +24,8 @@ from tracker_raft.support.system import real_time as time
 
 GAP_S: Final = 0.02
 """The least time between two reads of the queue, so that a busy writer costs little."""
+QUIET_GAPS: Final = 10
+"""The next read waits this many gaps if the last one had no news for any listener."""
 EVENTS_MAX: Final = 20_000
 """The most events of one read, so that it ends beside a writer that never does."""
 MOUNTS: Final = "/proc/self/mountinfo"
@@ -60,7 +62,8 @@ class News(NamedTuple):
 
 
 Listener = Callable[[set[Hashable]], object]
-"""Receives the keys of the interests that were met. It must not block."""
+"""Receives the keys of the interests that were met. It must not block. It returns False if it has
+yet to act on the same keys from an earlier call."""
 
 
 class PathEvents:
@@ -138,11 +141,11 @@ class PathEvents:
             self._ends.close()
 
     def _run(self) -> None:
-        read_s, bell, queue = 0.0, self._bell.fileno(), self.queue.fd
+        due_s, bell, queue = 0.0, self._bell.fileno(), self.queue.fd
         until_closed = select.poll()
         until_closed.register(bell, select.POLLIN)
         while bell not in (ready := {fd for fd, _ in self._poll.poll()}):
-            if (early_s := read_s + GAP_S - time.monotonic()) > 0:
+            if (early_s := due_s - time.monotonic()) > 0:
                 until_closed.poll(1000 * early_s)
             read_s = time.monotonic()
             try:
@@ -150,8 +153,7 @@ class PathEvents:
             except Exception as error:  # noqa: BLE001  # nobody would notice this thread's end
                 BOUNDARY.met("reading changes of paths", error)
                 met = self._all_changed()
-            for listener, keys in met.items():
-                BOUNDARY.guard("a change of a path", listener, keys)
+            due_s = read_s + _tell(met)
             if self.queue.fd < 0:  # a listener has closed the last watch
                 return
 
@@ -197,6 +199,19 @@ class PathEvents:
                 for one in interests:
                     if one.hears_entries:
                         yield listener, News(one.key, name, *state)
+
+
+def _tell(met: dict[Listener, set[Hashable]]) -> float:
+    """Call each listener with its keys, and return the least time until the next read."""
+    knowing = list[Listener]()
+
+    def call(listener: Listener) -> None:
+        if listener(met[listener]) is False:
+            knowing.append(listener)
+
+    for listener in met:
+        BOUNDARY.guard("a change of a path", call, listener)
+    return GAP_S * (QUIET_GAPS if met and len(knowing) == len(met) else 1)
 
 
 _lock = threading.RLock()

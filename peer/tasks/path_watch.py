@@ -127,11 +127,13 @@ class PathWatch:
         events.keep(self._hear, routes.added)
         return sees
 
-    def _hear(self, keys: set[Hashable]) -> None:
+    def _hear(self, keys: set[Hashable]) -> bool:
         with self._lock:
+            is_news = not (self._has_heard and keys <= self._changed)
             self._changed |= keys
             self._has_heard = True
         self._wake()
+        return is_news
 
     def __enter__(self) -> Self:
         return self

@@ -178,19 +178,25 @@ class Scope:
         same. ``step`` returns None if it has nothing left to do.
 
         A change causes a step within ``look_s``, and no sooner than that after the last one. The
-        returned function reports any other change to the same effect. Raises as :meth:`every`.
+        returned function reports any other change to the same effect. While changes keep coming,
+        the loop polls, and renews its watch only after them. Raises as :meth:`every`.
         """
-        stepped_s = -math.inf
+        stepped_s, has_changed, had_changed = -math.inf, False, False
 
         def notice() -> None:
+            nonlocal has_changed
+            has_changed = True
             loop.wake(max(stepped_s + look_s - self.now_s(), look_s / 2))
 
         def look(now_s: float) -> float:
-            nonlocal stepped_s
-            stepped_s = now_s
-            watch.cover(paths())
-            pause_s = step(now_s)
-            return watch.pause_s(look_s) if pause_s is None else pause_s
+            nonlocal stepped_s, has_changed, had_changed
+            stepped_s, is_busy = now_s, has_changed and had_changed
+            has_changed, had_changed = False, has_changed
+            if not is_busy:
+                watch.cover(paths())
+            if (pause_s := step(now_s)) is None:
+                pause_s = watch.pause_s(look_s)
+            return min(pause_s, look_s) if is_busy else pause_s
 
         watch = self.watch_paths(notice)
         loop = self.every(name, look, first_s=None)

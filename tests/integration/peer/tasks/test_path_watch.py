@@ -216,3 +216,15 @@ def test_a_failed_read_counts_as_a_change_of_everything_and_watching_goes_on(
     watched.changes()
     replace(file)
     assert watched.changes()
+
+
+def test_the_queue_is_read_less_often_while_it_has_no_news(watched, file):
+    hear, other = watched.watch._hear, lambda keys: None
+    quiet_s = path_events.QUIET_GAPS * path_events.GAP_S
+    watched.watch.cover([file.parent])
+    assert path_events._tell({hear: {file.parent}}) == path_events.GAP_S
+    assert path_events._tell({hear: {file.parent}}) == quiet_s
+    assert path_events._tell({hear: {file.parent}, other: {None}}) == path_events.GAP_S
+    for act in (watched.watch.take, lambda: watched.watch.cover([file.parent])):
+        act()
+        assert path_events._tell({hear: {file.parent}}) == path_events.GAP_S
