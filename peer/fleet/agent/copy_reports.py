@@ -97,7 +97,8 @@ class CopyReports:
         """The store's revision at the last look, and when the room was last measured."""
         self._send_at_s: float | None = None
         """The time until which the present changes may wait for more."""
-        wakeups.copies.attach(scope.every("agent-copies", self._step, first_s=None), GAP_S)
+        wakeups.copies.attach(loop := scope.every("agent-copies", self._step, first_s=None), GAP_S)
+        wakeups.gains.attach(loop, GAP_S)
 
     def seen(self, revision: int) -> None:
         """Record the revision of the copies that came with the assignments."""
@@ -123,7 +124,7 @@ class CopyReports:
         """
         before, self._offer = self._offer, _Offer(ready, complete, awaited, expects_more, checked)
         if self._offer != before:
-            self._wakeups.copies.set()
+            (self._wakeups.gains if expects_more else self._wakeups.copies).set()
 
     def ready(self) -> set[bytes]:
         """Return the marks of the names that were offered as ready."""
@@ -136,6 +137,7 @@ class CopyReports:
         return dict.fromkeys(self._refused, TOO_MANY) | dict.fromkeys(self._long_unlisted, UNLISTED)
 
     def _step(self, now_s: float) -> float | None:
+        self._wakeups.gains.delay_s = GAP_S
         if not (seen := self._seen):
             return None
         if seen not in (self._handled, self._revision):
@@ -178,6 +180,7 @@ class CopyReports:
         if offer.expects_more and said is not None and not (is_same or lost or again):
             self._send_at_s = self._send_at_s or now_s + GATHER_S
             if now_s < self._send_at_s:
+                self._wakeups.gains.delay_s = GATHER_S
                 return False
         self._send_at_s = None
         if is_same and not measures:

@@ -383,7 +383,7 @@ class PlacedPaths:
         for files in (True, False):
             found = self._versions.examined({*links.values()}, files=files)
             if len(above) + sum(map(len, found.values())) <= most:
-                places = ((self.path_of(content), entries) for content, entries in found.items())
+                places = ((f"{top}/{VERSIONS}/{key.hex()}", one) for key, one in found.items())
                 return above.union(inside(at, one) for at, entries in places for one in entries)
         return None
 
@@ -404,11 +404,11 @@ class PlacedPaths:
         left = self._problems, self._surplus, self._orphans, self._unrecorded, self._unbound
         return not (self._has_failed or self._unplaced or any(left))
 
-    def tend(self, now_s: float, wakeups: Wakeups | None = None) -> float:
+    def tend(self, now_s: float, wakeups: Wakeups | None = None, *, once: bool = False) -> float:
         """Check and repair a few links and paths, and return the time until the next pass.
 
-        This wakes the reconciler if a :meth:`problem` has begun or ended. Raises
-        :class:`LocalError`.
+        With ``once``, a sound link or path is checked only once after :meth:`check_all`. This wakes
+        the reconciler if a :meth:`problem` has begun or ended. Raises :class:`LocalError`.
         """
         before = self._problems.copy()
         try:
@@ -420,7 +420,8 @@ class PlacedPaths:
                 self._prepare_directory()
             except P2PError as error:  # each link shows what follows from that
                 self._warn(None, error)
-            looks = sum(one.advance(looks) for one, looks in self._rounds)
+            broken = self._rounds[0][0]
+            looks = sum(o.advance(n) for o, n in self._rounds if o.owed or o is broken or not once)
         finally:
             if wakeups is not None and self._problems != before:
                 wakeups.reconciler.set()

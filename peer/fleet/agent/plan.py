@@ -27,7 +27,7 @@ import math
 from collections import Counter
 from collections.abc import Collection, Container, Iterable, Mapping, Sequence, Set
 from dataclasses import field, replace
-from enum import Enum, auto
+from enum import IntEnum, auto
 from typing import Final, NamedTuple, Protocol
 
 from peer.fleet.agent.reports import failure_report, progress_report
@@ -91,7 +91,7 @@ class Duty(NamedTuple):
     refusal_code: FailureCode = FailureCode.OTHER
 
 
-class Action(Enum):
+class Action(IntEnum):  # a plain Enum hashes in Python, and each pass looks up every task
     FETCH = auto()
     SYNC = auto()
     CHECK = auto()
@@ -257,11 +257,13 @@ def preparation(duty: Duty) -> Task:
 
 
 def preparable(
-    duties: Iterable[Duty], stored: Container[bytes], failures: Container[Task]
+    duties: Iterable[Duty], stored: Container[bytes], failures: Collection[Task]
 ) -> frozenset[bytes]:
     """Return the marks of the placed duties that are stored, unless their preparation failed."""
-    here = (one for one in duties if one.is_placed and one.record.content in stored)
-    return frozenset(one.mark for one in here if preparation(one) not in failures)
+    here = [one for one in duties if one.is_placed and one.record.content in stored]
+    if failures:
+        here = [one for one in here if preparation(one) not in failures]
+    return frozenset({one.mark for one in here})
 
 
 def _remember(seen: Observed) -> Memory:

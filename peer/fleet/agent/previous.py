@@ -14,7 +14,7 @@ def previous_version(store: ContentStore, name: str) -> Scanned | None:
     bare = name.partition("@")[0]
     if not bare:
         return None
-    stored = store.snapshot().stored.values()
+    stored = store.snapshot(wait=False).stored.values()
     versions = [one for one in stored for had in one.names if had.partition("@")[0] == bare]
     best = max(versions, key=lambda one: (name in one.names, one.placed, one.used_s), default=None)
     return None if best is None else store.find(best.content)

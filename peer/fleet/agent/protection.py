@@ -45,7 +45,8 @@ def on_standby(
         for reference, content in good.items()
     ]
     for one in placed.values():
-        own = one.record
+        if (own := one.record).content in used:
+            continue
         later = (o for o in kept if one.has_link and o.name == own.name and o.version > own.version)
         roles.append((own.content, {push.content for push in later}))
     towards = dict[bytes, set[bytes]]()

@@ -207,8 +207,8 @@ class Reconciler:
             error = begun.done.exception()
             is_delayed = error is not None and self._is_delayed(task, error, now_s)
             self._drop(task)
-            if task.action is Action.SWITCH:
-                self._retained = None  # its name may have been unplaced meanwhile
+            if task.action is Action.SWITCH and task.reference not in (self._retained or ()):
+                self._retained = None  # its name was unplaced meanwhile
             if is_delayed:
                 self._failures[task] = delay_after(self._failures.get(task), now_s)
                 continue
@@ -219,7 +219,7 @@ class Reconciler:
             succeeded.add(task)
             self._memory = self._memory.after_success(task, begun.passed())
         if succeeded:
-            self._wakeups.copies.set()
+            self._wakeups.gains.set()
         return succeeded
 
     def _collect_lookups(self) -> None:
@@ -424,7 +424,7 @@ class Reconciler:
             raise LocalError(problem)
         # The content may have come under another name. The store must list it under this one too,
         # so that the agent knows later which version a new one replaces.
-        known = store.snapshot().stored.get(record.content)
+        known = store.snapshot(wait=False).stored.get(record.content)
         if known is not None and reference not in known.names:
             try:
                 store.adopt(record.content, reference)

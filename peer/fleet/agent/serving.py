@@ -113,6 +113,10 @@ class StoreServing:
 
     def serve_soon(self, scanned: Scanned, content: bytes) -> None:
         """Like :meth:`serve`, but trackers that are away hold the caller up only briefly."""
+        if self._are_many:  # the trackers hear of it later, so nothing waits for them
+            with self._alone(content):
+                self._attempt(content, partial(self._serve, scanned, content, later=True))
+            return
         work = partial(self.serve, scanned, content)
         with suppress(Closing, Busy):  # the loop tries again
             self._scope.spawn("agent-serve", work, wait_s=ANNOUNCE_S)
@@ -122,7 +126,7 @@ class StoreServing:
         """Keep the loop from withdrawing ``content`` during the block, while its download serves
         the pieces that it has."""
         with self._alone(content):
-            if content not in self._store.snapshot().stored:
+            if content not in self._store.snapshot(wait=False).stored:
                 self._withdraw(content)
             self._arriving.add(content)
         try:
@@ -213,7 +217,8 @@ class StoreServing:
                 self._failed[content] = why
                 self._served.discard(content)
                 self._loop.wake(LOOK_S)
-        self._wakeups.copies.set()
+            is_served = content in self._served
+        (self._wakeups.gains if is_served else self._wakeups.copies).set()
         if (why or "") != (before or "") and not self._scope.cancel.is_set():
             if why:
                 _log.warning("content %s: %s", content.hex()[:16], why)
@@ -233,9 +238,13 @@ class StoreServing:
         elif not self._scope.cancel.is_set():
             self._serve(scanned, content)
 
-    def _serve(self, scanned: Scanned, content: bytes) -> None:
-        are_many = len(self._due) + len(self._arriving) >= TOGETHER_MIN
-        self._transfers.serve(scanned, partial(self._withdrawn, content), later=are_many)
+    @property
+    def _are_many(self) -> bool:
+        return len(self._due) + len(self._arriving) >= TOGETHER_MIN
+
+    def _serve(self, scanned: Scanned, content: bytes, *, later: bool = False) -> None:
+        withdrawn = partial(self._withdrawn, content)
+        self._transfers.serve(scanned, withdrawn, later=later or self._are_many)
         with self._changed:
             if content not in self._suspects:
                 self._served.add(content)

@@ -17,12 +17,13 @@ class Wakeup:
 
     def __init__(self) -> None:
         self._loop: Loop | None = None
-        self._delay_s = 0.0
+        self.delay_s = 0.0
+        """Changes within this time share one pass."""
         self._is_set = False
 
     def attach(self, loop: Loop, delay_s: float = 0.0) -> None:
         """Make :meth:`set` wake ``loop`` from now on. Changes within ``delay_s`` share one pass."""
-        self._delay_s = delay_s
+        self.delay_s = delay_s
         self._loop = loop
 
     def set(self) -> None:
@@ -33,7 +34,7 @@ class Wakeup:
     def poke(self) -> None:
         """Wake the loop, which finds out by itself whether anything has changed."""
         if self._loop is not None:
-            self._loop.wake(self._delay_s)
+            self._loop.wake(self.delay_s)
 
     def take(self) -> bool:
         """Return whether something has changed since the last call. The loop must call this before
@@ -51,5 +52,8 @@ class Wakeups:
         self.copies = Wakeup()
         """Wakes the loop that reports to the trackers, when this host's copies or ready names may
         have changed."""
+        self.gains = Wakeup()
+        """Wakes the same loop for a change that loses no copy. While the loop gathers such changes
+        for one report, they wait for its end."""
         self.stalls = Wakeup()
         """The reconciler sets this while it has work, for which a hanging disk would matter."""

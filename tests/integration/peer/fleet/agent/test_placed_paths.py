@@ -551,3 +551,17 @@ def test_each_switch_gives_the_link_a_later_time(host: Host) -> None:
         host.paths.switch("m@stable", record, back=back)
         times.append(int((host.top / "m@stable/in/weights").stat().st_mtime))
     assert times[0] < times[1] < times[2]
+
+
+@pytest.mark.full
+def test_a_watched_link_is_checked_once_after_a_change(host: Host, monkeypatch) -> None:
+    record = host.stored("one")
+    host.place({f"m{number}": record for number in range(3)})
+    for number in range(2 * paths.OTHERS_A_PASS):  # their cycle takes several passes
+        VersionPaths(host.store).secure(host.stored(f"old{number}").content)
+    looks, leads_to = [], paths.Links.leads_to
+    monkeypatch.setattr(paths.Links, "leads_to", lambda *args: looks.append(1) or leads_to(*args))
+    host.paths.check_all()
+    while not host.paths.is_checked:
+        host.paths.tend(0.0, once=True)
+    assert len(looks) == 3
