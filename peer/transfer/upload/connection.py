@@ -14,6 +14,7 @@ import logging
 import threading
 from collections import deque
 from collections.abc import Mapping, Sequence
+from typing import TYPE_CHECKING
 
 from peer.content.pieces import Run, Span, joined
 from peer.files.shared_files import Content, LosingFiles, Movable, Unstored
@@ -42,7 +43,6 @@ from peer.transfer.swarm.held import PASS_S
 from peer.transfer.swarm.reach import not_to_be_dialled
 from peer.transfer.upload.access import Access
 from peer.transfer.upload.announcements import not_served
-from peer.transfer.upload.interfaces import UploadHost
 from tracker_raft.config import Address
 from tracker_raft.errors import (
     BadRequest,
@@ -58,6 +58,9 @@ from tracker_raft.protocol import wire
 from tracker_raft.protocol.commands import Operation, PeerRecord
 from tracker_raft.support.net.tcp import TLS_FIRST_BYTE, TLS_REFUSAL
 from tracker_raft.support.system import real_time as time
+
+if TYPE_CHECKING:
+    from peer.transfer.upload.interfaces import UploadHost
 
 FRAME_TIMEOUT_S = 30.0
 """The longest time that a frame may take to arrive, from its first byte to its last."""

@@ -55,7 +55,6 @@ from peer.transfer.upload.announcements import Announcements, Knows, OnPeer
 from peer.transfer.upload.bans import BAN_S, Bans
 from peer.transfer.upload.borrowers import Borrowers
 from peer.transfer.upload.connection import UploadConnection
-from peer.transfer.upload.interfaces import TakeIn
 from peer.transfer.upload.send_queue import SendQueue
 from peer.transfer.upload.slots import Slots
 from tracker_raft.config import Address, require_loopback
@@ -69,6 +68,7 @@ from tracker_raft.support.net.admission import (
     is_local,
     source_of,
 )
+from tracker_raft.support.net.dialling import resolve
 from tracker_raft.support.net.tcp import GONE
 from tracker_raft.support.system import descriptors, forks
 from tracker_raft.support.system import real_time as time
@@ -78,6 +78,7 @@ from tracker_raft.support.system.syscalls import Waker
 if TYPE_CHECKING:
     from peer.transfer.delta.sending import DeltaSender
     from peer.transfer.upload.history import FindManifest, ManifestHistory
+    from peer.transfer.upload.interfaces import TakeIn
 
 ACCEPT_PAUSE_MIN_S, ACCEPT_PAUSE_MAX_S = 0.05, 1.0
 """The first and the longest pause after ``accept`` failed for lack of descriptors or memory. The
@@ -629,11 +630,9 @@ LISTEN_CURE = "Set --listen or P2P_LISTEN to an address of this machine and a fr
 
 def _listen(bind: Address) -> socket.socket:
     try:
-        family, kind, protocol, _, place = socket.getaddrinfo(
-            bind.host, bind.port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
-        )[0]
-        listener = forks.new_socket(family, kind, protocol)
-    except (OSError, UnicodeError) as error:  # UnicodeError means a malformed host name
+        family, place = resolve(bind)[0]
+        listener = forks.new_socket(family, socket.SOCK_STREAM, socket.IPPROTO_TCP)
+    except OSError as error:
         raise LocalError(f"cannot listen on {bind}: {error}. {LISTEN_CURE}") from error
     try:
         listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)

@@ -16,6 +16,7 @@ import select
 import socket
 import threading
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from typing import Any
 
 from tracker_raft.support.address import Address
@@ -23,6 +24,7 @@ from tracker_raft.support.net.waking import shut_down_by
 from tracker_raft.support.system import forks
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system.cancel import Cancel
+from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 STAGGER_S = 0.2
 LOOKUPS_MAX = 32
@@ -79,7 +81,7 @@ def places(address: Address, wait_s: float, cancel: Cancel | None = None) -> Seq
     ``cancel`` is set.
     """
     if is_number(address.host):
-        return _ask(address)
+        return resolve(address)
     lookup = look_up(address)
     (lookup.done if cancel is None else Cancel(lookup.done, cancel)).wait(max(wait_s, 0.0))
     if not lookup.done.is_set():
@@ -108,7 +110,7 @@ def look_up(address: Address) -> Lookup:
 
 def _look_up(address: Address, lookup: Lookup) -> None:
     try:
-        lookup.found = _ask(address)
+        lookup.found = resolve(address)
     except OSError as error:
         lookup.error = error
     finally:
@@ -118,7 +120,13 @@ def _look_up(address: Address, lookup: Lookup) -> None:
         lookup.done.set()
 
 
-def _ask(address: Address) -> Sequence[Found]:
+def resolve(address: Address) -> Sequence[Found]:
+    """Return the socket addresses of ``address``, however long the resolver takes. An IPv4 address
+    needs no resolver. Raises :class:`OSError`."""
+    with suppress(ValueError):
+        return [(socket.AF_INET, (str(ipaddress.IPv4Address(address.host)), address.port))]
+    with LATE_IMPORT:
+        import encodings.idna  # noqa: F401 getaddrinfo would import it unguarded
     try:
         found = socket.getaddrinfo(address.host, address.port, type=socket.SOCK_STREAM)
     except UnicodeError as error:
