@@ -12,7 +12,10 @@ import functools
 import inspect
 import warnings
 from collections.abc import Callable, Mapping
-from typing import Any, TypeVar
+from typing import Any, TypeVar, cast
+
+from tracker_raft.support.deprecated import caller
+from tracker_raft.support.structs import wrap_init
 
 Former = Mapping[str, Any]
 NAMES = (
@@ -92,27 +95,29 @@ def with_former_fields(defaults: object) -> Callable[[_Class], _Class]:
 
 
 def _add_fields(cls: _Class, defaults: Former) -> _Class:
-    target: Any = cls
-    init = target.__init__
-
-    @functools.wraps(init)
-    def take(self: object, *args: Any, **given: Any) -> None:
-        old = {name: given.pop(name) for name in defaults.keys() & given.keys()}
-        for name in old:
-            warnings.warn(f"PeerLimits({name}=) is deprecated", DeprecationWarning, stacklevel=2)
-        merged = dict(given.pop("former_fields", ())) | old
-        init(self, *args, **given, former_fields=tuple(sorted(merged.items())))
-
     def show(self: Any, name: str) -> Any:
         warnings.warn(f"PeerLimits.{name} is deprecated", DeprecationWarning, stacklevel=2)
         return self.former.get(name, defaults[name])
 
-    signature, keyword = inspect.signature(init), inspect.Parameter.KEYWORD_ONLY
-    added = [inspect.Parameter(name, keyword, default=value) for name, value in defaults.items()]
-    target.__init__ = take
-    target.__init__.__signature__ = signature.replace(
-        parameters=[*signature.parameters.values(), *added]
-    )
+    wrap_init(cls, functools.partial(_taking, defaults))
     for name in defaults:
         setattr(cls, name, property(functools.partial(show, name=name), doc="Deprecated."))
     return cls
+
+
+def _taking(defaults: Former, init: Callable[..., None]) -> Callable[..., None]:
+    @functools.wraps(init)
+    def take(self: object, *args: Any, **given: Any) -> None:
+        old = {name: given.pop(name) for name in defaults.keys() & given.keys()}
+        for name in old:
+            _, level = caller(1)
+            warnings.warn(f"PeerLimits({name}=) is deprecated", DeprecationWarning, level)
+        merged = dict(given.pop("former_fields", ())) | old
+        init(self, *args, **given, former_fields=tuple(sorted(merged.items())))
+
+    signature, keyword = inspect.signature(init), inspect.Parameter.KEYWORD_ONLY
+    added = [inspect.Parameter(name, keyword, default=value) for name, value in defaults.items()]
+    cast(Any, take).__signature__ = signature.replace(
+        parameters=[*signature.parameters.values(), *added]
+    )
+    return take

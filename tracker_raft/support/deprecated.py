@@ -10,10 +10,13 @@ from collections.abc import Callable
 from types import FrameType
 from typing import Any, TypeVar, cast
 
+from tracker_raft.support.structs import wrap_init
+
 _Callable = TypeVar("_Callable", bound=Callable[..., Any])
 _WRAPPERS = (
     __name__,
     "tracker_raft.support.arguments",
+    "tracker_raft.support.structs",
     "tracker_raft.support.unused",
     "tracker_raft.support.async_wrappers",
     "peer.support.lifetime",
@@ -62,22 +65,23 @@ def keywords(**successors: str | None) -> Callable[[_Callable], _Callable]:
     decorator above ``@dataclass``.
     """
 
-    def decorate(target: Any) -> Any:
-        function = target.__init__ if inspect.isclass(target) else target
-
+    def wrap(name: str, function: Any) -> Any:
         @functools.wraps(function)
         def call(*args: Any, **given: Any) -> Any:
             for old in successors.keys() & given.keys() if given else ():
                 new, value = successors[old], given.pop(old)
-                warn(f"{target.__name__}({old}=)", new and f"{new}=")
+                warn(f"{name}({old}=)", new and f"{new}=")
                 if new is not None:
                     given[new] = value
             return function(*args, **given)
 
         cast(Any, call).__signature__ = _with_keywords(inspect.signature(function), *successors)
-        if function is target:
-            return call
-        target.__init__ = call
+        return call
+
+    def decorate(target: Any) -> Any:
+        if not inspect.isclass(target):
+            return wrap(target.__name__, target)
+        wrap_init(target, functools.partial(wrap, target.__name__))
         return target
 
     return decorate

@@ -10,11 +10,12 @@ from __future__ import annotations
 
 import dataclasses
 import sys
+from collections.abc import Callable
 from dataclasses import MISSING, Field
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
-__all__ = ["dataclass"]
+__all__ = ["dataclass", "wrap_init"]
 
 _METHODS: Final = {
     "init": ("__init__",),
@@ -61,6 +62,7 @@ class _Deferred:
     def __init__(self, cls: Any, name: str, declared: _Declared) -> None:
         self._cls, self._name, self._declared = cls, name, declared
         self._filled = 0
+        self.wrappers: list[Callable[[Any], Any]] = []
 
     def __get__(self, instance: object, owner: type | None = None) -> Any:
         # inspect.signature passes the class as the instance, and must get the real method.
@@ -108,6 +110,8 @@ class _Deferred:
             return vars(cls)[name]
         method = vars(twin)[name]
         method.__qualname__ = f"{cls.__qualname__}.{name}"
+        for wrap in self.wrappers:
+            method = wrap(method)
         setattr(cls, name, method)
         return method.__get__(instance, owner)
 
@@ -127,6 +131,17 @@ class _Deferred:
         wanted["slots"] = options["slots"] and not all(one.init for one in fields)
         twin = type(cls.__name__, (), body)
         return dataclasses.dataclass(twin, **wanted)
+
+
+def wrap_init(cls: Any, wrap: Callable[[Any], Any]) -> None:
+    """Replace the ``__init__`` of any class with ``wrap(__init__)``, once that is compiled.
+
+    Until then, a call that gives only fields passes the wrapper by. So it may only add keywords.
+    """
+    if isinstance(deferred := vars(cls).get("__init__"), _Deferred):
+        deferred.wrappers.append(wrap)
+    else:
+        cls.__init__ = wrap(cls.__init__)
 
 
 def _dataclass(plain: Any = None, /, **given: bool) -> Any:
