@@ -14,6 +14,7 @@ Terms
 Modules, in reading order
 -------------------------
 1. :mod:`.tracker_client` has the class that programs use, and :mod:`.results` what it returns.
+   :mod:`.page_results` has the only results that a fetch needs: pages of files and of peers.
    :mod:`.tracker_status` has the keys of a status, and :mod:`.async_client` the class for asyncio.
 2. :mod:`.calls` has its methods, grouped by subject. :mod:`.other_calls` loads most subjects at
    their first use. :mod:`.decoding` turns their replies into results.
@@ -36,14 +37,14 @@ if TYPE_CHECKING:
     from tracker_raft.client.async_client import AsyncTrackerClient as AsyncTrackerClient
     from tracker_raft.client.calls.membership import MemberState as MemberState
     from tracker_raft.client.calls.watch import Watch as Watch
+    from tracker_raft.client.page_results import Page as Page
+    from tracker_raft.client.page_results import PeerPage as PeerPage
     from tracker_raft.client.results import AuditedChange as AuditedChange
     from tracker_raft.client.results import AuthorityState as AuthorityState
     from tracker_raft.client.results import KeyState as KeyState
     from tracker_raft.client.results import NamespaceMember as NamespaceMember
     from tracker_raft.client.results import NamespaceState as NamespaceState
     from tracker_raft.client.results import OpenJoinLine as OpenJoinLine
-    from tracker_raft.client.results import Page as Page
-    from tracker_raft.client.results import PeerPage as PeerPage
     from tracker_raft.client.results import Published as Published
     from tracker_raft.client.results import Quota as Quota
     from tracker_raft.client.results import QuotaUse as QuotaUse
@@ -85,8 +86,8 @@ else:
             "calls.membership": "MemberState",
             "tracker_raft.fleet.client.calls.staging": "Committed Staged",
             "results": "AuditedChange AuthorityState KeyState NamespaceMember NamespaceState "
-            "OpenJoinLine Page PeerPage Published Quota QuotaUse RequestedRole RetentionPolicy "
-            "Tagged UserState",
+            "OpenJoinLine Published Quota QuotaUse RequestedRole RetentionPolicy Tagged UserState",
+            "page_results": "Page PeerPage",
             "tracker_raft.fleet.client.results": "AgentRecord Assignment Assignments Placement "
             "Release Rollout RolloutHost Switches SwitchFailure Turn Undone",
             "tracker_raft.origins.client": "OriginState OriginUpdate PartClaim",

@@ -45,8 +45,8 @@ from tracker_raft.client.calls.swarm import SwarmCalls
 from tracker_raft.client.calls.watch import Watch, Watches
 from tracker_raft.client.decoding import Files, read_key, read_reply
 from tracker_raft.client.other_calls import OtherCalls
+from tracker_raft.client.page_results import Page
 from tracker_raft.client.references import Reference, check_prefix, colon_hint, reference_of
-from tracker_raft.client.results import Page
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Clock, Deadline
 from tracker_raft.client.transport.dial import TlsClient

@@ -36,7 +36,6 @@ from tracker_raft.protocol.operation import Operation as Operation
 from tracker_raft.protocol.operation import names_written as names_written
 from tracker_raft.protocol.publishers import *
 from tracker_raft.protocol.records import *
-from tracker_raft.protocol.role_requests import *
 from tracker_raft.protocol.sessions import *
 from tracker_raft.protocol.swarm import *
 from tracker_raft.support.system.late_imports import LATE_IMPORT
@@ -44,7 +43,7 @@ from tracker_raft.support.system.late_imports import LATE_IMPORT
 if TYPE_CHECKING:
     from tracker_raft.protocol.operation_list import *
 else:
-    _SOURCES = "trackers", "write_queue", "retention", "batches", "operation_list"
+    _SOURCES = "trackers", "write_queue", "retention", "batches", "role_requests", "operation_list"
 
     def _all_names() -> dict[str, Any]:
         with LATE_IMPORT:

@@ -8,8 +8,8 @@ from typing import Any
 
 from tracker_raft.client.calls.arguments import LevelOrWord, milliseconds
 from tracker_raft.client.decoding import Seconds, decode_key, read_key, read_reply
+from tracker_raft.client.page_results import PeerPage
 from tracker_raft.client.references import Reference, reference_of
-from tracker_raft.client.results import PeerPage
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.config import Address

@@ -1,0 +1,76 @@
+"""The pages of files and of peers that the client returns. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from dataclasses import field
+from typing import Any
+
+from tracker_raft.client.decoding import sent_as
+from tracker_raft.errors import BadRequest
+from tracker_raft.protocol.commands import FileRecord, PeerRecord
+from tracker_raft.support.as_json import AsJson
+from tracker_raft.support.structs import dataclass
+
+
+@dataclass(frozen=True, slots=True)
+class Page(AsJson):
+    """One page of a listing, sorted by name. ``more`` says whether further pages follow.
+
+    Iterating gives the ``files`` of this page only; :meth:`TrackerClient.files` reads all pages.
+    ``len()`` counts them, and an empty page is false.
+    """
+
+    files: tuple[FileRecord, ...]
+    more: bool
+    index: int = 0
+    """The log index that the page reflects. A watch from the next index reports all later
+    changes."""
+
+    def __iter__(self) -> Iterator[FileRecord]:
+        return iter(self.files)
+
+    def __len__(self) -> int:
+        return len(self.files)
+
+    def __repr__(self) -> str:
+        return f"<Page of {len(self.files)} files, more={self.more}, index={self.index}>"
+
+
+def _valid_peers(rows: Iterable[Any]) -> tuple[PeerRecord, ...]:
+    """Decode the peers, skipping invalid records."""
+    peers = []
+    for row in rows:
+        with suppress(BadRequest):
+            peers.append(PeerRecord.from_wire(row))
+    return tuple(peers)
+
+
+def _text_or_empty(value: object) -> str:
+    return value if isinstance(value, str) else ""
+
+
+@dataclass(frozen=True, slots=True)
+class PeerPage(AsJson):
+    """Some of the ``total`` peers of a content.
+
+    Iterating gives the ``peers`` of this page only. ``len()`` counts them, and an empty page is
+    false.
+    """
+
+    peers: tuple[PeerRecord, ...] = field(metadata=sent_as(read=_valid_peers))
+    total: int
+    zone: str = field(default="", metadata=sent_as(read=_text_or_empty))
+    """The zone whose peers come first. It is empty unless the tracker has sorted them so."""
+    only_peer: str = field(default="", metadata=sent_as(read=_text_or_empty))
+    """The id of that zone's peer, if it has only one in all swarms."""
+
+    def __iter__(self) -> Iterator[PeerRecord]:
+        return iter(self.peers)
+
+    def __len__(self) -> int:
+        return len(self.peers)
+
+    def __repr__(self) -> str:
+        return f"<PeerPage with {len(self.peers)} of {self.total} peers>"
