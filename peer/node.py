@@ -10,7 +10,6 @@
 from __future__ import annotations
 
 import dataclasses
-import glob
 import os
 import secrets
 import threading
@@ -21,7 +20,7 @@ from typing import TYPE_CHECKING, BinaryIO, NoReturn, Self
 
 import peer
 from peer.assembly import Parts, follower_for
-from peer.content.file_filter import patterns_of
+from peer.content.file_filter import pattern_for, patterns_of
 from peer.content.manifest import Manifest
 from peer.fetching.calls import ends_at_close, text_of
 from peer.fetching.cancelling import cancellable
@@ -758,7 +757,7 @@ class Peer(FleetCalls, OriginCalls):
         if "/" in selector:
             tag, _, inside = selector.partition("/")
             raise BadRequest(f"the path is a second argument: open('{name}@{tag}', {inside!r})")
-        include = (f"/{glob.escape(path)}",) if path else ()
+        include = (pattern_for(path),) if path else ()
         request = FetchRequest(
             text_of(name_or_id),
             DownloadOptions(include, until_s=until(deadline_s)),

@@ -24,12 +24,13 @@ from typing import Any, TypeVar
 from peer.support.collector import THREAD_NAME
 from peer.tasks.runner import THREADS
 from tracker_raft.errors import Busy, LocalError
+from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system import real_time as time
 
 _Class = TypeVar("_Class", bound=type)
 
 POLL_S = 0.5
-_PORT = re.compile(r"^(\[.*\]|[^:]*):\d+$")
+_PORT = r"^(\[.*\]|[^:]*):\d+$"
 
 _building: dict[int, threading.RLock] = {}
 """The lock under which a forked child rebuilds its peers, by process id. Each process has its own,
@@ -38,7 +39,7 @@ _inherited: list[object] = []
 """The parts of a parent's peers. They stay, so that no finalizer of theirs runs in the child."""
 
 
-@dataclasses.dataclass
+@dataclass
 class _Life:
     options: dict[str, Any]
     process: int = dataclasses.field(default_factory=lambda: os.getpid())
@@ -103,8 +104,8 @@ def _build_again(peer: Any, build: Callable[..., None]) -> None:
             "identity": None,
             "peer_id": None,
             "http": None,
-            "bind": settings.bind and _PORT.sub(r"\1:0", settings.bind),
-            "advertise": settings.advertise and _PORT.sub(r"\1", settings.advertise),
+            "bind": settings.bind and re.sub(_PORT, r"\1:0", settings.bind),
+            "advertise": settings.advertise and re.sub(_PORT, r"\1", settings.advertise),
         }
         _inherited.append(dict(vars(peer)))
         build(peer, **options)

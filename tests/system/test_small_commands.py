@@ -28,7 +28,7 @@ def count(what, owner, name):
 def report():
     ours = [name for name in sys.modules if name.partition(".")[0] in ("peer", "tracker_raft")]
     with open("counts.json", "w") as file:
-        json.dump(counts | {"modules": ours}, file)
+        json.dump(counts | {"modules": ours, "all": [*sys.modules]}, file)
 
 count("contexts", ssl.SSLContext, "load_cert_chain")
 count("dataclasses", dataclasses, "dataclass")
@@ -65,7 +65,7 @@ def counts_of(process, folder):
 
 @pytest.mark.parametrize(
     ("command", "modules", "contexts", "classes"),
-    [("get small", 335, 2, 32), ("ls", 200, 1, 20), ("status", 178, 1, 10)],
+    [("get small", 331, 2, 32), ("ls", 199, 1, 20), ("status", 169, 1, 10)],
 )
 def test_a_short_command_does_little(command, modules, contexts, classes, environment, tmp_path):
     """Broken: each command takes longer, by a third of a millisecond or more for each of these."""
@@ -73,6 +73,8 @@ def test_a_short_command_does_little(command, modules, contexts, classes, enviro
     assert len(counts["modules"]) <= modules
     assert counts["contexts"] <= contexts
     assert counts["dataclasses"] <= classes
+    if sys.platform == "linux":
+        assert not {"platformdirs", "encodings.idna"}.intersection(counts["all"])
 
 
 def test_an_agent_has_loaded_its_calls_before_it_needs_them(environment, tmp_path):

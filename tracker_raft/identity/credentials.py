@@ -34,7 +34,6 @@ from __future__ import annotations
 import datetime
 import hashlib
 import os
-import shutil
 import ssl
 import stat
 import threading
@@ -55,6 +54,7 @@ from tracker_raft.identity.validity import Validity
 from tracker_raft.protocol.fields import parse_content_hex
 from tracker_raft.support.system import real_time
 from tracker_raft.support.system.durable import sync_directory
+from tracker_raft.support.system.late_imports import LATE_IMPORT
 from tracker_raft.support.system.own_files import make_directories, write_whole
 
 DIRECTORY = "identity"
@@ -486,6 +486,8 @@ def install(directory: Path, files: Mapping[str, bytes]) -> None:
 
     The caller keeps other writers out, as :func:`locked` does. Raises :class:`LocalError`.
     """
+    with LATE_IMPORT:
+        import shutil
     new, old = staging(directory), _replaced(directory)
     for name, content in files.items():
         write(new / name, content)

@@ -11,11 +11,11 @@ from typing import Final
 
 from tracker_raft.errors import Forbidden
 
-_START: Final = re.compile(r"the certificate of .+ was revoked[.;] ")
+_START: Final = r"the certificate of .+ was revoked[.;] "
 
 
 def is_revocation(error: BaseException | None) -> bool:
     """Whether ``error``, or an error that caused it, refuses the caller's revoked certificate."""
     if not isinstance(error, Forbidden):
         return False
-    return bool(_START.match(error.message)) or is_revocation(error.__cause__)
+    return bool(re.match(_START, error.message)) or is_revocation(error.__cause__)

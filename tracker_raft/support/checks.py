@@ -15,7 +15,7 @@ CONTENT_HEX_CHARS = 64
 # Control characters, line and paragraph separators, and marks that change the direction of text.
 # Listed here because str.isprintable() depends on the Unicode tables of the running Python: two
 # trackers on different versions could decide one operation differently.
-_CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f\u200e\u200f\u2028-\u202e\u2066-\u2069]")
+_CONTROL = r"[\x00-\x1f\x7f-\x9f\u200e\u200f\u2028-\u202e\u2066-\u2069]"
 _NO_NAMES = frozenset({"", ".", ".."})
 BRIEF_CHARS = 80
 """Characters of a received value that an error text or a log line quotes."""
@@ -60,6 +60,6 @@ def check_text(what: str, value: object, bytes_max: int, *, empty: bool = True) 
     if size > bytes_max or (not empty and not size):
         least = 0 if empty else 1
         raise BadRequest(f"{what} has {size} bytes, expected {least} to {bytes_max}")
-    if _CONTROL.search(value):
+    if re.search(_CONTROL, value):
         raise BadRequest(f"{what} {brief(value)} has control characters")
     return value

@@ -18,13 +18,13 @@ LABELS_MAX: Final = 16
 LABELS_CHARS_MAX: Final = 4_096
 """The greatest length of a text of labels. It has room for :data:`LABELS_MAX` long labels."""
 HOST_CHARS_MAX: Final = 253
-_LABEL_KEY: Final = re.compile(r"[A-Za-z][A-Za-z0-9._/-]{0,62}")
+_LABEL_KEY: Final = r"[A-Za-z][A-Za-z0-9._/-]{0,62}"
 # The log is checked with these, so they list characters and use no class of Unicode. The
 # punctuation leaves out what looks like a pattern or a comparison, which selectors do not have.
-_LABEL_VALUE: Final = re.compile(
+_LABEL_VALUE: Final = (
     r"(?:[A-Za-z0-9]|[^\x00-\xa0])(?:[A-Za-z0-9 ._:/+()@&#'-]|[^\x00-\xa0])*(?<! )"
 )
-_HOST: Final = re.compile(rf"[A-Za-z0-9][A-Za-z0-9._:-]{{0,{HOST_CHARS_MAX - 1}}}")
+_HOST: Final = rf"[A-Za-z0-9][A-Za-z0-9._:-]{{0,{HOST_CHARS_MAX - 1}}}"
 
 
 def parse_labels(text: str) -> dict[str, str]:
@@ -45,7 +45,7 @@ def parse_labels(text: str) -> dict[str, str]:
 
 
 def _check_label(key: str, value: str) -> None:
-    if not _LABEL_KEY.fullmatch(key):
+    if not re.fullmatch(_LABEL_KEY, key):
         raise BadRequest(
             f"label key {brief(key)}, expected up to 63 of A-Z, a-z, 0-9 and . _ / -, beginning "
             f"with a letter"
@@ -54,7 +54,7 @@ def _check_label(key: str, value: str) -> None:
         raise BadRequest(f"label {key!r} has a second '='; write KEY=VALUE,KEY=VALUE")
     if key == HOST_LABEL:
         check_host(value)
-    elif not _LABEL_VALUE.fullmatch(check_text(f"label {key!r}", value, LABEL_BYTES_MAX)):
+    elif not re.fullmatch(_LABEL_VALUE, check_text(f"label {key!r}", value, LABEL_BYTES_MAX)):
         raise BadRequest(
             f"label {key!r} is {brief(value)}, expected a letter or digit, then also spaces and "
             f". _ : / + - ( ) @ & # '"
@@ -71,6 +71,6 @@ def join_labels(labels: Mapping[str, str]) -> str:
 
 
 def check_host(value: object) -> str:
-    if type(value) is not str or not _HOST.fullmatch(value):
+    if type(value) is not str or not re.fullmatch(_HOST, value):
         raise BadRequest(f"host is {brief(value)}, expected the name of a host")
     return value

@@ -47,9 +47,7 @@ _RANGES: Final = (
     (0xE0000, 0xE0FFF),  # tags, more variation selectors
 )
 # Listed here because unicodedata depends on the version of Python.
-_HIDDEN: Final = re.compile(
-    "[" + "".join(f"{chr(first)}-{chr(last)}" for first, last in _RANGES) + "]"
-)
+_HIDDEN: Final = "[" + "".join(f"{chr(first)}-{chr(last)}" for first, last in _RANGES) + "]"
 _JOINS_NEXT: Final = (
     "\u0620\u0626\u0628\u062a-\u062e\u0633-\u063f\u0641-\u0647\u0649\u064a\u066e\u066f"
     "\u0678-\u0687\u069a-\u06bf\u06c1\u06c2\u06cc\u06ce\u06d0\u06d1\u06fa-\u06fc\u06ff"
@@ -72,7 +70,9 @@ _JOINERS: Final = "\u200c\u200d\ufe0f"
 def has_hidden(text: str) -> str | None:
     """The first invisible character of ``text`` that spelling does not need, escaped; None if there
     is none."""
-    found = next((one for one in _HIDDEN.finditer(text) if not _is_spelling(one)), None)
+    if text.isascii() and text.isprintable():
+        return None
+    found = next((one for one in re.finditer(_HIDDEN, text) if not _is_spelling(one)), None)
     return None if found is None else _escaped(found)
 
 
@@ -82,7 +82,7 @@ def shown(text: object, chars_max: int = LINE_CHARS_MAX) -> str:
     if len(line) > chars_max:
         line = line[: chars_max + 1]  # the rest would be cut below anyway
     if not (line.isascii() and line.isprintable()):
-        line = _HIDDEN.sub(lambda one: one[0] if _is_spelling(one) else _escaped(one), line)
+        line = re.sub(_HIDDEN, lambda one: one[0] if _is_spelling(one) else _escaped(one), line)
     if len(line) <= chars_max:
         return line
     cut = f"... ({len(str(text))} characters)"

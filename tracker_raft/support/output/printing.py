@@ -8,7 +8,6 @@ bars in ``peer.cli.display``.
 from __future__ import annotations
 
 import logging
-import shutil
 import sys
 import threading
 import traceback
@@ -19,6 +18,7 @@ import click
 
 from tracker_raft.support.output.escape import shown, shown_lines
 from tracker_raft.support.output.log_format import TextLines
+from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 LIBRARIES = ("tracker_raft", "peer")
 WIDTH_UNKNOWN = 1_000_000
@@ -68,6 +68,8 @@ def print_table(
     ``spare``: columns that may be omitted, in this order, until the rows fit the terminal. A last
     line names them. A file or a pipe gets all columns, unless ``COLUMNS`` sets its width.
     """
+    with LATE_IMPORT:
+        import shutil
     room = shutil.get_terminal_size((WIDTH_UNKNOWN, 0)).columns
     lines, left_out = aligned(columns, rows, room, spare)
     echo_lines(lines)
