@@ -68,6 +68,8 @@ PROGRESS_S: Final = 1.0
 """The loop reads the progress of running tasks at this interval."""
 WAITING_S: Final = 0.25
 """While tasks wait, the loop looks for fetches without a source at this interval."""
+SHARING_S: Final = 0.1
+"""The longest that the end of a switch waits to share a pass with the end of a fetch."""
 SOURCELESS_S: Final = 10.0
 """A lagging host gives up a superseded version whose fetch has had no peer for this long."""
 NO_SOURCE: Final = f"{NO_PEER} serves this version; the agent fetches others first and retries"
@@ -389,7 +391,14 @@ class Reconciler:
                     self._fail(task, error, now_s)
             else:
                 self._begun[task] = begun
-                begun.done.add_done_callback(lambda _: self._wakeups.reconciler.set())
+                begun.done.add_done_callback(partial(self._ended, task))
+
+    def _ended(self, task: Task, _done: object) -> None:
+        """Wake the loop from the thread of a task. The end of a fetch will wake it anyway, and a
+        pass costs time for every name, so a finished switch waits a little for that."""
+        others = self._begun.copy().values() if task.action is Action.SWITCH else ()
+        is_fetching = any(one.fetch and not one.done.done() for one in others)
+        self._wakeups.reconciler.set(SHARING_S if is_fetching else 0.0)
 
     def _begin(self, task: Task, name: str, duties: Sequence[Duty], now_s: float) -> _Begun:
         own = [one for one in duties if one.record.content == task.content]

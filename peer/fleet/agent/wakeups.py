@@ -26,15 +26,16 @@ class Wakeup:
         self.delay_s = delay_s
         self._loop = loop
 
-    def set(self) -> None:
-        """Record that something has changed, and wake the loop if it exists already."""
+    def set(self, later_s: float = 0.0) -> None:
+        """Record that something has changed, and wake the loop if it exists already. The pass may
+        come ``later_s`` later than usual."""
         self._is_set = True
-        self.poke()
+        self.poke(later_s)
 
-    def poke(self) -> None:
+    def poke(self, later_s: float = 0.0) -> None:
         """Wake the loop, which finds out by itself whether anything has changed."""
         if self._loop is not None:
-            self._loop.wake(self.delay_s)
+            self._loop.wake(self.delay_s + later_s)
 
     def take(self) -> bool:
         """Return whether something has changed since the last call. The loop must call this before

@@ -1,14 +1,16 @@
 """If a test here fails, a host spends more CPU time on each new name. The tests count its work."""
 
 from collections import Counter
+from concurrent.futures import Future
 
 import pytest
 from fleet.core_host import Host
 from in_memory import tmp_path as tmp_path
 from virtual_runner import VirtualRunner
 
-from peer.fleet.agent import copy_reports
+from peer.fleet.agent import copy_reports, reconciler
 from peer.fleet.agent.paths import PlacedPaths
+from peer.fleet.agent.plan import Action, Task
 from peer.fleet.store import inventory
 from peer.tasks import Loop, PathWatch
 
@@ -78,3 +80,16 @@ def test_watches_are_renewed_only_after_a_series_of_changes(host, monkeypatch):
     assert not covers
     host.wait(6)
     assert len(covers) == 2
+
+
+@pytest.mark.parametrize("is_fetching", [False, True])
+def test_a_finished_switch_shares_its_pass_only_with_a_running_fetch(host, is_fetching):
+    [loop] = (one for one in host.runner.loops if one.name == "agent-reconciler")
+    running, fetch = loop._step.__self__, Future()
+    running._begun[Task(Action.FETCH, b"a")] = reconciler._Begun(fetch, 0.0, fetch=object())
+    if not is_fetching:
+        fetch.set_result(None)
+    running._ended(Task(Action.SWITCH, b"b"), None)
+    assert loop.due_s == host.runner.now_s() + is_fetching * reconciler.SHARING_S
+    running._ended(Task(Action.PREPARE, b"b"), None)
+    assert loop.due_s == host.runner.now_s()
