@@ -212,7 +212,6 @@ class DownloadConnections:
     def take_in(self, peer: str, accepted: Channel) -> None:
         """Use the connection of a peer that was invited."""
         limits = self._limits
-        self._task.pool.forget_absence(peer)
         with self._task.changed:
             entry = self.peers.get(peer)
             wanted = (

@@ -78,6 +78,8 @@ class PieceServer(Protocol):
     """Serves the pieces of a download. :class:`~peer.transfer.upload.seeder.Seeder` implements
     it."""
 
+    on_hello: Callable[[str], object]
+
     @property
     def deltas(self) -> DeltaSender: ...
     def expect(

@@ -99,6 +99,8 @@ class PartialService:
         ``take_in`` gets the name and the connection of each invited peer. ``selection`` says which
         files the download fetches (:func:`~peer.transfer.swarm.zone_order.selection_of`).
         """
+        if self._listener is not None:
+            self._listener.on_hello = pool.forget_absence  # it stays after this download
         if self._seeder is not None:
             self._seeder.expect(self._content, on_peer, selection)
         if self._listener is not None and self._lease is not None:

@@ -354,6 +354,7 @@ class UploadConnection:
 
     def _greeted(self, hello: Hello) -> None:
         if not self.peer:
+            self._host.on_hello(hello.peer)
             self._host.greeted(self)
         self.peer = hello.peer
         self._decoder.frame_bytes_max = self._tuning.frame_bytes_max

@@ -147,6 +147,8 @@ class Seeder:
         self.on_left: Callable[[Iterable[tuple[bytes, Run]]], object] = lambda sent: None
         """A callback that gets the last runs of pieces sent to a peer, when that peer
         disconnects."""
+        self.on_hello: Callable[[str], object] = lambda peer: None
+        """A callback that gets the name of each peer that connects."""
         self._zone = zone
         self._sent_by_zone = {"same": 0, "other": 0}
         self._counted: dict[UploadConnection, int] = {}

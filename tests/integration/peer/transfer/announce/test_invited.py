@@ -6,6 +6,7 @@ import os
 import re
 import socket
 import threading
+import time
 from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path
@@ -72,6 +73,21 @@ def test_a_seeder_that_comes_is_not_absent(
     with Peer(client=trackers, limits=QUICK) as other:
         remember(other, record)
         other.fetch("n", tmp_path / "copy")
+        assert absent(other, record) == {}
+
+
+def test_a_peer_that_connects_for_anything_is_not_absent(
+    trackers: InvitingClient, hidden: Peer, tmp_path: Path
+) -> None:
+    """Broken if only an answer to a running download counts as a sign of life."""
+    (record,) = trackers.peers(trackers.lookup("n").content).peers
+    (tmp_path / "own").write_bytes(b"own")
+    with Peer(client=trackers, limits=QUICK) as other:
+        other.share(tmp_path / "own", "own")
+        other.fetch("n", tmp_path / "copy")
+        other.sources.pool.missed(record, time.monotonic(), time.monotonic())
+        assert absent(other, record)
+        hidden.fetch("own", tmp_path / "taken")
         assert absent(other, record) == {}
 
 
