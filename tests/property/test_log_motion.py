@@ -21,6 +21,9 @@ class LibraryEngine(Engine):
     """Does in a tick what the library does in it."""
 
     _SyncObj__applyLogEntries = SyncObj._SyncObj__applyLogEntries
+    _SyncObj__getCurrentLogIndex = SyncObj._SyncObj__getCurrentLogIndex
+    _SyncObj__getPrevLogIndexTerm = SyncObj._SyncObj__getPrevLogIndexTerm
+    _SyncObj__getEntries = SyncObj._SyncObj__getEntries
 
 
 class MovesLikeTheLibrary(RuleBasedStateMachine):

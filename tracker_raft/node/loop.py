@@ -55,6 +55,26 @@ class TrackerLoop(asyncio.SelectorEventLoop):
         super().__init__(self.events)
         self._jobs = OwnThreads()
         self._opened: weakref.WeakSet[asyncio.Transport] = weakref.WeakSet()
+        self._last: list[Callable[[], object]] = []
+
+    def call_last(self, callback: Callable[[], object]) -> None:
+        """Call ``callback`` at the end of this turn, after all that arrived in it. That is when
+        ``call_soon`` would call it, but it needs no further turn and no system call. If the end has
+        begun, it waits for that of the next turn."""
+        self._last.append(callback)
+
+    def _run_once(self) -> None:
+        super()._run_once()  # type: ignore[misc]  # asyncio's turn has no public name
+        if not self._last:
+            return
+        last, self._last = self._last, []
+        for callback in last:
+            try:
+                callback()
+            except Exception as error:  # noqa: BLE001 as the loop treats its other callbacks
+                self.call_exception_handler({"message": f"in {callback!r}", "exception": error})
+        if self._last:
+            self.call_soon(int)  # the next turn must not wait
 
     def run_in_executor(
         self, executor: Executor | None, func: Callable[[*_Ts], _T], *args: *_Ts

@@ -45,7 +45,7 @@ from tracker_raft.server.own_identity import OwnIdentity
 from tracker_raft.server.requests import Requests
 from tracker_raft.server.server import Server
 from tracker_raft.support.boundary import Boundary
-from tracker_raft.support.system import descriptors, real_time
+from tracker_raft.support.system import descriptors, real_time, tasks
 from tracker_raft.support.system.own_files import open_own
 from tracker_raft.versions import NEWEST
 
@@ -333,7 +333,7 @@ class Tracker:
 
         def looked(error: OSError | None) -> None:
             if error is None:
-                loop.call_later(LOOK_S, look)
+                loop.call_later(tasks.until_tick_s(LOOK_S), look)
             else:
                 self._failed(str(error))
 

@@ -43,6 +43,7 @@ whatever it holds or announces."""
 _MAPS = frozenset({*range(0x80, 0x90), 0xDE, 0xDF})
 _ARRAYS = frozenset({*range(0x90, 0xA0), 0xDC, 0xDD})
 """The first bytes of msgpack's containers."""
+_TEXT = frozenset({str})
 
 
 class _Packers(threading.local):
@@ -65,7 +66,7 @@ def pack(value: Any) -> bytes:
 def encode(message: Mapping[str, Any], frame_bytes_max: int) -> bytes:
     """Encode ``message`` as one frame. Raises :class:`TooLarge` when the body is over
     ``frame_bytes_max`` bytes."""
-    return frame(pack(message), frame_bytes_max)
+    return frame(_packers.pack(message), frame_bytes_max)
 
 
 def frame(body: bytes, frame_bytes_max: int) -> bytes:
@@ -127,9 +128,8 @@ def decode_body(body: bytes | bytearray | memoryview, values_max: int | None = N
     message = decode(body)
     if type(message) is not dict:
         raise BadRequest(f"frame body is {type(message).__name__}, expected a map")
-    for key in message:
-        if type(key) is not str:
-            raise BadRequest("frame body has a key that is not a string")
+    if not _TEXT.issuperset(map(type, message)):
+        raise BadRequest("frame body has a key that is not a string")
     return message
 
 
@@ -143,14 +143,7 @@ def decode(body: bytes | bytearray | memoryview) -> Any:
     """Decode any msgpack value. Arrays become tuples. Raises :class:`BadRequest` for malformed
     data, extension types and trailing bytes."""
     try:
-        return msgpack.unpackb(
-            body,
-            raw=False,
-            use_list=False,
-            strict_map_key=True,
-            ext_hook=_refuse_extension,
-            timestamp=1,
-        )
+        return msgpack.unpackb(body, use_list=False, ext_hook=_refuse_extension, timestamp=1)
     except (ValueError, msgpack.exceptions.UnpackException, RecursionError) as error:
         raise BadRequest(
             f"frame body is not msgpack: {type(error).__name__}: {error!s:.120}"

@@ -56,6 +56,7 @@ OPERATIONS = frozenset({"forward", "answered", "forwarded", "read", "read_at", "
 SILENT = frozenset({"append_entries", "next_node_idx", "alive", "state", "probe"})
 """The types of messages that are handled, and perhaps answered, on arrival. They need no step of
 the replica unless they changed something."""
+_NO_STEP = StepKind.NOTHING
 
 
 def step_needed(message: Message) -> StepKind:
@@ -66,7 +67,7 @@ def step_needed(message: Message) -> StepKind:
         return StepKind.FULL
     if kind in OPERATIONS:
         return StepKind.LOG
-    return StepKind.NOTHING if kind in SILENT else StepKind.FULL
+    return _NO_STEP if kind in SILENT else StepKind.FULL
 
 
 class Receiver(Protocol):
@@ -105,22 +106,23 @@ class Dispatcher:
 
     def received(self, node: str, message: Message) -> None:
         """Route a message from the linked ``node``, or ignore it if that node may not send it."""
-        if not self._is_allowed(node, message):
-            return
-        if filters.is_raft(message):
-            self.raft_message(node, message)
-        else:
-            self._hand_on(node, message)
-
-    def _is_allowed(self, node: str, message: Message) -> bool:
         kind = message.get("type")
-        match REQUIRED.get(kind) if isinstance(kind, str) else None:
+        if type(kind) is not str:
+            self._hand_on(node, message)
+        elif self._is_allowed(node, REQUIRED.get(kind), message):
+            if kind in filters.RAFT_TYPES:
+                self.raft_message(node, message)
+            else:
+                self._hand_on(node, message)
+
+    def _is_allowed(self, node: str, required: str | None, message: Message) -> bool:
+        match required:
             case "member":
                 return self._links.is_member(node)
-            case "voter":
-                return node in self._engine.voters and self._links.is_member(node)
             case "leader":
                 is_allowed = self._links.may_lead(node)
+            case "voter":
+                return node in self._engine.voters and self._links.is_member(node)
             case "candidate":
                 is_allowed = self._links.may_campaign(node)
             case _:
@@ -158,13 +160,12 @@ class Dispatcher:
         if verdict.malformed is not None:
             self._links.drop(node, verdict.malformed)
             return
-        if "prevLogIdx" in message and message["type"] == "append_entries":
-            for command, _, _ in message["entries"]:
-                if is_members(command) and not self._is_readable(node, command):
-                    return
         deliver = verdict.deliver
         match message["type"]:
             case "append_entries":
+                for command, _, _ in message["entries"] if "prevLogIdx" in message else ():
+                    if is_members(command) and not self._is_readable(node, command):
+                        return
                 self._epochs.answering(message)
                 unsynced = self._journal.position - self._journal.durable
                 if (self._journal.full or unsynced > UNSYNCED_MAX) and deliver is not None:
@@ -173,7 +174,7 @@ class Dispatcher:
                 if not waited and self._gate.must_wait(node, deliver, self._journal.durable_index):
                     engine.record_response(self._nodes[node])
                     deliver = None
-                else:
+                elif deliver["reset"]:
                     deliver = self._epochs.current(node, deliver)
             case "request_vote":
                 self._elections.vote_requested(node, message)
@@ -191,10 +192,10 @@ class Dispatcher:
                 self._elections.append_received(
                     node, deliver, waits=self._journal.durable < self._journal.position
                 )
-        if verdict.answer is not None:
-            hint = verdict.answer.get("type") == "term_hint"
-            led = {"led": self._elections.knows_leader} if hint else {}
-            self._answer(node, {**verdict.answer, **led})
+        if (answer := verdict.answer) is not None:
+            if answer["type"] == "term_hint":
+                answer = {**answer, "led": self._elections.knows_leader}
+            self._answer(node, answer)
 
     def _is_readable(self, node: str, command: bytes) -> bool:
         """Return whether a configuration entry can be read, and drop the link if it is malformed.

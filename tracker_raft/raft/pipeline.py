@@ -17,6 +17,8 @@ from tracker_raft.raft.reconfiguration.applier import ConfigurationApplier
 from tracker_raft.raft.transport.outgoing import Outgoing
 from tracker_raft.raft.wakeups import StepKind, StepScheduler
 
+_FOLLOWER = Role.FOLLOWER
+
 
 class LogPipeline:
     """Runs the parts of one step of a replica in their order. :mod:`tracker_raft.raft.replica`
@@ -48,38 +50,35 @@ class LogPipeline:
         engine, proposals, outgoing = self._engine, self._proposals, self._outgoing
         committed, applied = engine.raftCommitIndex, engine.raftLastApplied
         proposals.expire(now_s)
-        if engine.may_tick:
-            if engine.role is Role.FOLLOWER:
+        if may_tick := engine.may_tick:
+            if engine.role is _FOLLOWER:
                 outgoing.flush()  # sync and acknowledge new entries before applying older ones
             if full or proposals.waiting:
                 proposals.hand_on(now_s)
-            engine.send_what_is_new(now_s)
-            if engine.may_tick:  # what was just proposed may have to wait for this disk alone
-                if full:
-                    engine.doTick(0)
-                else:
-                    engine.move_log(now_s)
+                may_tick = engine.may_tick  # what was just proposed may wait for this disk alone
             if full:
+                engine.send_what_is_new(now_s)
+                if may_tick:
+                    engine.doTick(0)
                 self._elections.ticked()
+            elif may_tick:
+                engine.move_log(now_s)
             if full or engine.raftLastApplied != applied:
                 self._applier.step()
                 proposals.note_leadership(now_s, full=full)
             proposals.reads.wake(now_s)
         outgoing.flush()
-        if engine.may_tick and (engine.has_more or proposals.may_propose(now_s)):
+        if (engine.has_more or proposals.may_propose(now_s)) and engine.may_tick:
             self._steps.request(self.step_kind)
-        elif self._transfer.waits and engine.raftCommitIndex > committed:
+        elif engine.raftCommitIndex > committed and self._transfer.waits:
             self._steps.request(StepKind.FULL)  # the transfer may go on now
-        self._steps.log_step_due(self._due_s(now_s), now_s)
+        due_s = engine.deadline()
+        if due_s <= now_s:  # this tick could not act on it: no node is linked, and a link kicks
+            due_s = now_s + self._heartbeat_s
+        self._steps.log_step_due(proposals.due_s(due_s, now_s), now_s)
 
     @property
     def step_kind(self) -> StepKind:
         """The kind of step to request when the log can advance. A leadership transfer needs full
         steps."""
         return StepKind.FULL if self._transfer.waits else StepKind.LOG
-
-    def _due_s(self, now_s: float) -> float:
-        due_s = self._engine.deadline()
-        if due_s <= now_s:  # this tick could not act on it: no node is linked, and a link kicks
-            due_s = now_s + self._heartbeat_s
-        return self._proposals.due_s(due_s, now_s)

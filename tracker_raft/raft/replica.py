@@ -68,6 +68,7 @@ STOPS = (FatalReplicaError, LocalError, Damaged, OSError)
 """The errors that end this node when a message raises them: its disk failed, it was removed, it
 diverged, or the message brought an entry that it does not know. Any other error only closes the
 message's link."""
+_FLUSH, _LOG = StepKind.FLUSH, StepKind.LOG
 
 
 class Replica:
@@ -201,7 +202,7 @@ class Replica:
         if self._steps.stopped:
             raise ShuttingDown("this tracker is stopping; not run")
         self._proposals.queue.add(packed, deadline_s, done, own=own, op=op, since_s=since_s)
-        self._steps.request(StepKind.LOG)
+        self._steps.request(_LOG)
 
     def read(
         self,
@@ -310,6 +311,11 @@ class Replica:
         return self._proposals.forwarding.leader
 
     @property
+    def commit(self) -> int:
+        """The index up to which this node knows the log to be committed."""
+        return self.engine.raftCommitIndex
+
+    @property
     def last_election(self) -> Election | None:
         """The last election that this process knows of."""
         return self._elections.election
@@ -354,10 +360,8 @@ class Replica:
 
     def _due_s(self, now_s: float) -> float:
         """When the next full step is due. A leader takes one each heartbeat period."""
-        latest_s = now_s + self.config.timing.heartbeat_s
-        due_s = self._elections.deadline_s()
-        if due_s <= now_s or self.leads:
-            due_s = latest_s
+        if self.leads or (due_s := self._elections.deadline_s()) <= now_s:
+            due_s = now_s + self.config.timing.heartbeat_s
         for deadline_s in (self._transfer.deadline_s(), self._reconfiguration.deadline_s()):
             if deadline_s is not None:
                 due_s = min(due_s, deadline_s)
@@ -487,11 +491,11 @@ class Replica:
             return
         if before != self.engine.leadership or self._transfer.waits:
             self.kick()
-        else:
-            self._steps.request(step_needed(message))
+        elif kind := step_needed(message):
+            self._steps.request(kind)
 
     def link_read(self, node: str) -> None:
         """Take a step at once for the messages that were just read from ``node``. Only new
         operations wait, so that others can join them."""
-        moves = self.engine.may_tick and self.engine.advances
-        self._steps.at_once(StepKind.LOG if moves else StepKind.FLUSH)
+        moves = self.engine.advances and self.engine.may_tick
+        self._steps.at_once(_LOG if moves else _FLUSH)

@@ -26,7 +26,7 @@ from enum import IntEnum
 from typing import Any, Protocol
 
 from tracker_raft.raft.election.timeout import ElectionTimeout
-from tracker_raft.raft.interfaces import Handle, Scheduler
+from tracker_raft.raft.interfaces import Handle, Scheduler, last_in_turn
 
 TIMER_FLOOR_S = 0.001
 """The margin that is added to each timer, so that the step finds its deadline passed, along with
@@ -45,6 +45,9 @@ class StepKind(IntEnum):
     FULL = 3
 
 
+_NOTHING, _FLUSH, _LOG, _FULL = StepKind  # an enum's attributes are slow to look up
+
+
 class StepTaker(Protocol):
     """The methods of the replica that the scheduler calls, one for each kind of step. Nothing is
     called after ``failed``."""
@@ -61,6 +64,7 @@ class StepScheduler:
 
     def __init__(self, scheduler: Scheduler, timeout: ElectionTimeout, taker: StepTaker) -> None:
         """Begin with no step scheduled. The loop's lateness is reported to ``timeout``."""
+        self._call_last = last_in_turn(scheduler)
         self.time = scheduler.time
         self._scheduler = scheduler
         self._timeout = timeout
@@ -73,6 +77,8 @@ class StepScheduler:
         self._full_due_s = self._log_due_s = math.inf
         self._timer: Handle | None = None
         self._timer_s = 0.0
+        self._is_in_full_step = False
+        """Whether a full step runs. It ends with :meth:`full_step_due`, which sets the timer."""
         self.stopped = False
         """Whether steps have ended for good, because something failed or the replica is closed."""
 
@@ -81,16 +87,16 @@ class StepScheduler:
     def request(self, kind: StepKind) -> None:
         """Take a step of ``kind`` soon, merged with the other requests of this loop iteration."""
         if kind > self._requested and not self.stopped:
-            if self._requested is StepKind.NOTHING:
-                self._requested_s = self._scheduler.time()
+            if self._requested is _NOTHING:
+                self._requested_s = self.time()
                 if not self._is_called_soon:
                     self._is_called_soon = True
-                    self._scheduler.call_soon(self._called_soon)
+                    self._call_last(self._called_soon)
             self._requested = kind
 
     def _called_soon(self) -> None:
         self._is_called_soon = False
-        self.guarded(self._do_requested)
+        self.do_requested()
 
     def kick(self) -> None:
         """Take a full step soon."""
@@ -99,34 +105,37 @@ class StepScheduler:
     def at_once(self, kind: StepKind) -> None:
         """Take a step of ``kind`` now, unless one that does as much is already requested."""
         if kind > self._requested:
-            self._requested = StepKind.NOTHING
-            self.guarded(self._do, kind, self._scheduler.time())
+            self._requested = _NOTHING
+            self._do(kind, self.time())
 
     def do_requested(self) -> None:
         """Take the requested step now, if there is one, without waiting for the loop."""
-        if self._requested is not StepKind.NOTHING:
-            self.guarded(self._do_requested)
-
-    def _do_requested(self) -> None:
-        kind, self._requested = self._requested, StepKind.NOTHING
-        if kind is StepKind.NOTHING:
-            return  # it was done at once meanwhile
-        requested_s, now_s = self._requested_s, self._scheduler.time()
-        self._do(kind, now_s, requested_s)
-        if kind is not StepKind.FLUSH:
-            now_s = self._scheduler.time()
+        kind, self._requested = self._requested, _NOTHING
+        if kind is _NOTHING:
+            return
+        requested_s = self._requested_s
+        self._do(kind, self.time(), requested_s)
+        if kind is not _FLUSH:
+            now_s = self.time()
             self._timeout.observe(now_s - requested_s, now_s)
 
     def _do(self, kind: StepKind, now_s: float, requested_s: float = math.inf) -> None:
-        match kind:
-            case StepKind.FLUSH:
-                self._taker.flush()
-            case StepKind.LOG:
+        """Take a step, and treat an error as :meth:`guarded` does."""
+        if self.stopped:
+            return
+        try:
+            if kind is _LOG:
                 self._taker.move_log(now_s)
-            case StepKind.FULL:
+            elif kind is _FLUSH:
+                self._taker.flush()
+            else:
                 overdue_s = self._timer_s if self._timer is not None else now_s
                 self._timeout.late_s = max(now_s - min(overdue_s, requested_s), 0.0)
+                self._is_in_full_step = True
                 self._taker.take_full_step(now_s)
+                self._is_in_full_step = False
+        except Exception as error:  # noqa: BLE001 see guarded
+            self.fail(error)
 
     def guarded(self, work: Callable[..., None], *args: Any) -> None:
         """Run a step of consensus. An error in it leaves the engine or the state machine in an
@@ -156,8 +165,10 @@ class StepScheduler:
     def log_step_due(self, due_s: float, now_s: float) -> None:
         """Schedule the next step that advances the log for ``due_s`` at the latest. A full step
         counts as one."""
-        self._log_due_s = max(due_s, now_s)
-        self._set_timer(now_s)
+        self._log_due_s = due_s if due_s > now_s else now_s
+        is_set = self._timer is not None and now_s < self._timer_s <= due_s + TIMER_FLOOR_S
+        if not (is_set or self._is_in_full_step):
+            self._set_timer(now_s)
 
     def _set_timer(self, now_s: float) -> None:
         """Keep a timer that is early enough and set it anew when it fires: deadlines move on all
@@ -174,15 +185,15 @@ class StepScheduler:
         self._timer = None
         now_s = self._scheduler.time()
         if now_s >= self._full_due_s:
-            due = StepKind.FULL
+            due = _FULL
         elif now_s >= self._log_due_s:
-            due = StepKind.LOG
+            due = _LOG
         else:
             self._set_timer(now_s)
             return
-        if self._requested is StepKind.NOTHING:
+        if self._requested is _NOTHING:
             self._requested, self._requested_s = due, self._timer_s
-            self.guarded(self._do_requested)
+            self.do_requested()
         else:
             self._requested = max(self._requested, due)
 

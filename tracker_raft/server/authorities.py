@@ -43,6 +43,7 @@ from tracker_raft.raft.proposals.pending import NOWHERE, ReplyCallback
 from tracker_raft.raft.replica import Replica
 from tracker_raft.raft.transport.links import TcpLinks
 from tracker_raft.server.own_certificate import utc
+from tracker_raft.support.system import tasks
 
 log = logging.getLogger(__name__)
 
@@ -191,7 +192,7 @@ class Authorities:
                     await self._go_on(wanted)
             except (OSError, P2PError) as error:
                 log.error("the new authorities are not in use yet: %s", error)
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(tasks.until_tick_s(LOOK_S))
 
     async def _keep_arrived(self) -> None:
         """Store the authorities that another tracker sent, if the log still names them. The check

@@ -332,6 +332,8 @@ class ClientConnection(asyncio.BufferedProtocol):
         A few pings a second go before all that waits, while the client has a request here. If it
         took a busy tracker for dead, it would add a handshake to its work.
         """
+        if not (self.in_flight or self._whole or self._blocked or self.opening):  # the usual case
+            return not self.greeted or self._rounds.may_handle(self)
         is_due = message.get("op") == "ping" and self.read_s >= self._pinged_s + PING_EVERY_S
         if is_due and not self._blocked and (self._whole or self.in_flight):
             self._pinged_s = self.read_s
@@ -491,20 +493,19 @@ class ClientConnection(asyncio.BufferedProtocol):
 
     def _answer(self, number: int, reply: Reply, at: Position) -> None:
         try:
-            self._give(number, reply, at)
+            self.in_flight -= 1
+            if (self._paused or self._whole) and self.in_flight == self._most // 2:
+                self._rounds.handle_later(self)
+            index = self.server.members_index()
+            if type(reply) is bytes and index == self._sent_members and not WIRE_DEBUG:
+                self._send(b"".join((_DONE, wire.pack(number), _OK, reply, _AT, wire.pack(at))))
+            else:
+                self._give(number, opened(reply), at, index)
         except Exception as error:  # noqa: BLE001 the boundary: the replica may be the caller
             self._failed("answer", error)
 
-    def _give(self, number: int, reply: Reply, at: Position) -> None:
-        self.in_flight -= 1
-        if (self._paused or self._whole) and self.in_flight == self._most // 2:
-            self._rounds.handle_later(self)
-        index = self.server.members_index()
-        if isinstance(reply, bytes) and index == self._sent_members and not WIRE_DEBUG:
-            parts = _DONE, wire.pack(number), _OK, reply, _AT, wire.pack(at)
-            self._send(b"".join(parts))
-            return
-        reply = opened(reply)
+    def _give(self, number: int, reply: dict[str, Any], at: Position, index: int) -> None:
+        """Send a reply that is not packed yet. ``index`` is that of the current members."""
         if "error" in reply:
             reply = self._note_error(number, reply, at)
         answer = {"id": number, **reply}

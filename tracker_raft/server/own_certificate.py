@@ -19,7 +19,7 @@ from tracker_raft.protocol.entries import pack_operation
 from tracker_raft.protocol.operation_list import SINCE
 from tracker_raft.raft.proposals.pending import Position, Reply
 from tracker_raft.raft.replica import Replica
-from tracker_raft.support.system import real_time
+from tracker_raft.support.system import real_time, tasks
 
 log = logging.getLogger(__name__)
 
@@ -57,7 +57,7 @@ async def keep_valid(
     jitter = random.random()
     _check_authority(credentials, now())
     while True:
-        ends, pause_s = credentials.expires, look_s
+        ends, pause_s = credentials.expires, tasks.until_tick_s(look_s)
         issued = ends - datetime.timedelta(days=TRACKER_DAYS)
         if not issued <= (moment := now()) < renewal_due(ends, TRACKER_DAYS, jitter):
             if not credentials.validity.covers(moment.timestamp()):
@@ -96,7 +96,7 @@ async def keep_addresses(
             except (OSError, P2PError) as error:
                 log.warning("the addresses of the trackers were not stored: %s", error)
             stored = found
-        await asyncio.sleep(look_s)
+        await asyncio.sleep(tasks.until_tick_s(look_s))
 
 
 async def _renew(

@@ -112,7 +112,7 @@ class OwnIdentity:
                 self.protection.require()
                 log.info("connections without a certificate are refused from now on")
             is_settled = is_known and not self.protection.offered
-            await asyncio.sleep(LOOK_S if is_settled else FIRST_LOOK_S)
+            await asyncio.sleep(tasks.until_tick_s(LOOK_S) if is_settled else FIRST_LOOK_S)
 
     def close(self) -> None:
         for task in self._tasks:

@@ -34,6 +34,7 @@ from tracker_raft.support.net.admission import Admission, AdmissionLimits, is_lo
 from tracker_raft.support.net.budgets import BudgetUse
 from tracker_raft.support.output.rare_log import RareLog
 from tracker_raft.support.system import real_time as time
+from tracker_raft.support.system import tasks
 
 RENEW_PERIOD_S = 1.0
 FEATURES: tuple[str, ...] = (MEMBERS_FEATURE, wide_tags.FEATURE)
@@ -101,6 +102,8 @@ class Server:
         self._busy: Busy | None = None
         self._busy_packed = b""
         self._replica = replica
+        self._writes = replica.admission
+        self.members_index = replica.members_index
         self._trackers = trackers
         limits = AdmissionLimits(
             self.limits.client_connections_max,
@@ -196,15 +199,14 @@ class Server:
             buffers.unsent.use("unread_bytes"),
         ]
 
-    def members_index(self) -> int:
-        return self._replica.members_index()
-
     def trackers(self) -> list[str]:
         return self._trackers()
 
     def refusal(self) -> bytes | None:
         """Return the ``busy`` reply that all writes now get, packed without the map header and the
         id. None means that writes are accepted."""
+        if self._writes.under_way < self._writes.limit:
+            return None
         busy = None if self.requests.stopping else self._replica.admission_refusal()
         if busy is None:
             return None
@@ -333,7 +335,7 @@ class Server:
 
     async def _run_every_second(self) -> None:
         while True:
-            await asyncio.sleep(RENEW_PERIOD_S)
+            await asyncio.sleep(tasks.until_tick_s(RENEW_PERIOD_S))
             await self._notify_members()
             await self._close_invalid()
             self.boundary.guard("renewals", self.requests.each_second)

@@ -38,6 +38,7 @@ from heapq import heapify, heappop, heappush
 from itertools import count
 from typing import TYPE_CHECKING, Protocol
 
+from tracker_raft.raft.interfaces import last_in_turn
 from tracker_raft.support.boundary import Boundary
 from tracker_raft.support.bounded import drop_oldest
 
@@ -153,6 +154,7 @@ class RoundBudget:
         self.buffer = bytearray(RECEIVE_BYTES)
         self.view = memoryview(self.buffer)
         self._loop = loop
+        self._call_last = last_in_turn(loop)
         self._ends_s: float | None = None
         """The CPU time at which the round ends, or None until that is determined."""
         self._not_before_s = 0.0
@@ -344,6 +346,19 @@ class RoundBudget:
         self._over, self._left = False, 0
         self._not_before_s = self._loop.time() + ROUND_S * FREE_SHARE
         self._ends_s = None
+        if self._waiting:
+            self._next_after_arrivals()
+        else:
+            self._call_last(self._turn_ends)
+
+    def _turn_ends(self) -> None:
+        """End a round in which no connection had to wait."""
+        if self._waiting or self._had_long:
+            self._next_after_arrivals()
+        else:
+            self._next()
+
+    def _next_after_arrivals(self) -> None:
         # The loop calls due timers after everything that arrived.
         self._loop.call_at(self._loop.time(), self._next)
 
@@ -449,10 +464,13 @@ class RoundBudget:
     def flush_later(self, connection: ScheduledConnection) -> None:
         """Call :meth:`~ScheduledConnection.flush` at the end of this round."""
         if not self._answered:
-            self._loop.call_soon(self._flush)
+            self._call_last(self._flush)
         self._answered.append(connection)
 
     def _flush(self) -> None:
         answered, self._answered = self._answered, []
         for connection in answered:
-            self._boundary.guard("flush", connection.flush)
+            try:
+                connection.flush()
+            except Exception as error:  # noqa: BLE001 the boundary
+                self._boundary.met("flush", error)

@@ -10,7 +10,8 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Mapping
-from dataclasses import asdict, fields
+from dataclasses import fields
+from operator import attrgetter
 from typing import Final
 
 from tracker_raft.errors import BadRequest
@@ -52,14 +53,13 @@ class MemberReport:
     disk_hangs_ms: int = 0
 
     def __post_init__(self) -> None:
-        for field in fields(self):
-            value = getattr(self, field.name)
-            if field.type == "str":
-                check_text(field.name, value, TEXT_BYTES_MAX)
-            elif field.type == "bool":
-                check_bool(field.name, value)
+        for (name, kind), value in zip(_KINDS.items(), _values_of(self), strict=True):
+            if kind == "str":
+                check_text(name, value, TEXT_BYTES_MAX)
+            elif kind == "bool":
+                check_bool(name, value)
             else:
-                check_int(field.name, value, 0, INTEGER_MAX)
+                check_int(name, value, 0, INTEGER_MAX)
 
     @classmethod
     def from_wire(cls, message: object) -> MemberReport:
@@ -67,10 +67,14 @@ class MemberReport:
         defaults. Raises :class:`BadRequest`."""
         if not isinstance(message, Mapping):
             raise BadRequest(f"a report is {type(message).__name__}, expected a map")
-        report = cls(**{one.name: message[one.name] for one in fields(cls) if one.name in message})
+        report = cls(**{name: message[name] for name in _KINDS if name in message})
         if not HTTP_ADDRESS.fullmatch(report.http):
             raise BadRequest(f"http is {brief(report.http)}, expected host:port")
         return report
+
+
+_KINDS: Final = {field.name: field.type for field in fields(MemberReport)}
+_values_of: Final = attrgetter(*_KINDS)
 
 
 @dataclass(slots=True)
@@ -98,7 +102,14 @@ def _links_in(ping: Message) -> tuple[str, ...] | None:
 class MemberReports:
     """The newest report of each linked tracker. ``own`` makes that of this one."""
 
-    def __init__(self, own: Callable[[], MemberReport], clock: Callable[[], float]) -> None:
+    def __init__(
+        self,
+        own: Callable[[], MemberReport],
+        clock: Callable[[], float],
+        commit: Callable[[], int] = int,
+    ) -> None:
+        """``commit`` returns this tracker's commit index."""
+        self._commit = commit
         self._own = own
         self._clock = clock
         self._pings: dict[str, _LastPing] = {}
@@ -110,7 +121,7 @@ class MemberReports:
         now_us = round(self._clock() * MICROSECONDS)
         second, report = self._packed
         if second != now_us // MICROSECONDS:
-            report = asdict(self._own())
+            report = dict(zip(_KINDS, _values_of(self._own()), strict=True))
             self._packed = now_us // MICROSECONDS, report
         said: Message = {"report": report, "sent_us": now_us}
         if (last := self._pings.get(node)) is not None and last.sent_us:
@@ -129,7 +140,7 @@ class MemberReports:
         last = self._pings.setdefault(node, _LastPing())
         last.links = links
         last.report, last.at_s = report, now_s
-        last.lag = max(0, self._own().commit - report.applied)
+        last.lag = max(0, self._commit() - report.applied)
         last.sent_us = check_int("sent_us", message.get("sent_us", 0), 0, INTEGER_MAX)
         match message.get("echo"):
             case (int(sent_us), int(held_us)):

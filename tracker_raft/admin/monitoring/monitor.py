@@ -79,7 +79,7 @@ class Monitor:
     def __init__(self, source: TrackerParts, make_fleet: Callable[[Measured], FleetView]) -> None:
         """``make_fleet`` builds the view of hosts and rollouts, which shares the measurements."""
         self.source = source
-        self.reports = MemberReports(source.report, time.monotonic)
+        self.reports = MemberReports(source.report, time.monotonic, lambda: source.replica.commit)
         self.measured = Measured(self.reports)
         self._fleet = make_fleet(self.measured)
         self.stats = Document(Stats(source, self.measured, self._fleet).make)
@@ -163,6 +163,6 @@ class Monitor:
                 if self._site is not None:
                     await self._site.step(happened=happened)
                     happened = False
-            due_s = loop.time() + (LOOK_S if is_watched else REST_S)
+            due_s = loop.time() + (LOOK_S if is_watched else tasks.until_tick_s(REST_S))
             await asyncio.sleep(due_s - loop.time())
             self.measured.loop_delays.observe(max(loop.time() - due_s, 0.0))

@@ -96,11 +96,20 @@ class ElectionDriver:
     # -- a step of the replica ---------------------------------------------------------------------
 
     def deadline_s(self) -> float:
-        return self._elections.deadline_s(self._state())
+        return self._rests_until_s() or self._elections.deadline_s(self._state())
+
+    def _rests_until_s(self) -> float | None:
+        """Return until when the policy has nothing to decide, or None if it must be asked."""
+        if self._engine.role is Role.LEADER:
+            return None if self._elections.has_requests else math.inf
+        now_s = self._scheduler.time()
+        return self._elections.rests_until_s(now_s, self._timeout.timeout_s(now_s))
 
     def step(self) -> None:
         """Carry out the election actions that are due, before a tick of the engine. If this node is
         to campaign, that tick starts the campaign."""
+        if self._rests_until_s():
+            return
         for action in self._elections.step(self._state()):
             match action:
                 case events.AskPreVotes(request):

@@ -267,6 +267,19 @@ class Elections:
             self._looks -= 1
             self._look_again_s = state.now_s + LOOK_AGAIN_TIMEOUTS * state.timeout_s
 
+    @property
+    def has_requests(self) -> bool:
+        """Whether a message or a transfer waits for :meth:`step`. A leader has no other work."""
+        asked = self._answers or self._held or self._observe
+        return bool(asked or self._forced or self.transfer_pending)
+
+    def rests_until_s(self, now_s: float, timeout_s: float) -> float | None:
+        """Return :meth:`deadline_s` if :meth:`step` has nothing to do for a voter that does not
+        lead, because its leader was heard in time. Otherwise return None."""
+        is_heard = now_s < self._due_s and now_s < self._append_s + timeout_s
+        rests = is_heard and self._votes and self._round is None and not self.has_requests
+        return self._due_s if rests else None
+
     def deadline_s(self, state: NodeState) -> float:
         """Return when :meth:`step` must run next, even if no message arrives."""
         if self._answers or self._observe or self._forced or self.transfer_pending:

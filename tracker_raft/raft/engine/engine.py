@@ -11,11 +11,10 @@ The library never campaigns by itself: :meth:`Engine.campaign` lets it.
 from __future__ import annotations
 
 import math
-import zlib
 from collections.abc import Callable, Collection
 from enum import Enum
 from operator import attrgetter
-from typing import Any, Protocol
+from typing import Any, Protocol, Self
 
 from pysyncobj import FAIL_REASON, SyncObjConf
 from pysyncobj.node import Node
@@ -42,17 +41,18 @@ NEVER_S = 1e12
 itself."""
 
 
-class EngineNode(Node):  # type: ignore[misc]  # the library is untyped
-    """A node whose hash is the same in every process: the library iterates over sets of them."""
+class EngineNode(int, Node):  # type: ignore[misc]  # the library is untyped
+    """A node that is also the number which its id spells. The library iterates over sets of nodes,
+    so their hashes must be the same in every process, and it looks up dozens for each write."""
 
-    id = property(attrgetter("_id"))  # read dozens of times for each write
+    id = property(attrgetter("_id"))
+    __repr__ = Node.__repr__
+
+    def __new__(cls, id: str) -> Self:
+        return super().__new__(cls, int.from_bytes(b"\x01" + id.encode()))
 
     def __init__(self, id: str) -> None:
-        super().__init__(id)
-        self._hash = zlib.crc32(id.encode())
-
-    def __hash__(self) -> int:
-        return self._hash
+        Node.__init__(self, id)
 
 
 class EngineNodes(dict[str, EngineNode]):
@@ -111,12 +111,9 @@ class EngineHost(Protocol):
 class _EngineTransport(Transport):  # type: ignore[misc]  # the library is untyped
     """The transport that the library sends through."""
 
-    def __init__(self, send: Callable[[str, Message], bool]) -> None:
+    def __init__(self, send: Callable[[EngineNode, Message], bool]) -> None:
         super().__init__(None, None, None)
-        self._send = send
-
-    def send(self, node: EngineNode, message: Message) -> bool:
-        return self._send(node.id, message)
+        self.send = send
 
 
 # The library reads CLOCK_MONOTONIC_RAW, which drifts from the event loop's clock. Deadlines pass
@@ -170,7 +167,7 @@ class Engine(LogMotion):
             [EngineNode(other) for other in others],
             conf,
             nodeClass=EngineNode,
-            transport=_EngineTransport(self.send),
+            transport=_EngineTransport(self._send_to),
         )
         self.nodes = EngineNodes({str(node.id): node for node in self.otherNodes})
         """Every node that was ever linked or a member: the very objects that key the library's
@@ -192,10 +189,12 @@ class Engine(LogMotion):
         unpickled. So they are treated as no-ops. A kind that a newer version wrote stops the node:
         ignoring it would be divergence.
         """
-        index = self.raftLastApplied + 1
-        if command[0] != REGULAR and command[0] not in INERT:
+        index = self._SyncObj__raftLastApplied + 1
+        if command[0] == REGULAR:
+            return self._host.apply(index, command[1:])
+        if command[0] not in INERT:
             raise Unsupported(f"entry {index} is of kind {command[0]}: a newer version wrote it")
-        return self._host.apply(index, command[1:] if command[0] == REGULAR else None)
+        return self._host.apply(index, None)
 
     def _follower_lags(self, node: EngineNode) -> None:
         """Report to the host that ``node`` needs entries that the journal no longer has.
@@ -261,20 +260,20 @@ class Engine(LogMotion):
     def leader(self) -> str | None:
         """The id of the leader as far as this node knows, perhaps its own. It may be out of
         date."""
-        node = self._getLeader()
-        return None if node is None else str(node.id)
+        node: EngineNode | None = self._getLeader()
+        return None if node is None else node.id
 
     @property
     def last_log(self) -> tuple[int, int]:
         """The term and index of the log's last entry, which voters compare (Raft paper, 5.4.1)."""
-        return self._log[-1][2], self._log.last_index
+        return self._log.entries[-1][2], self._log.last_index
 
     @property
     def leads(self) -> bool:
         """Whether this node is the leader and has applied the no-op of its own term. Only then may
         it propose."""
-        noop: int = self._SyncObj__noopIDx or 0
-        return self.role is Role.LEADER and bool(self.raftLastApplied >= noop)
+        applied: int = self._SyncObj__raftLastApplied
+        return self._SyncObj__raftState == LEADS and applied >= (self._SyncObj__noopIDx or 0)
 
     @property
     def voted_for(self) -> str | None:
@@ -285,9 +284,9 @@ class Engine(LogMotion):
     def deadline(self) -> float:
         """Return the monotonic time at which PySyncObj must act next: the next heartbeat on a
         leader, else infinity."""
-        if self.role is Role.LEADER:
-            return float(self._SyncObj__newAppendEntriesTime)
-        return math.inf
+        return (
+            self._SyncObj__newAppendEntriesTime if self._SyncObj__raftState == LEADS else math.inf
+        )
 
     def matched(self, node: EngineNode) -> int:
         """Return the index up to which the log of ``node`` is known to match this leader's."""
@@ -298,10 +297,14 @@ class Engine(LogMotion):
     def send(self, node: str, message: Message) -> bool:
         """Queue a message of the engine; False when there is no link. Acknowledgements are stamped
         with the term (S2)."""
-        if not filters.is_raft(message):
-            return False  # a command left in the library's queue would be forwarded in its own way
-        term, forced = self._SyncObj__raftCurrentTerm, self.forced
-        return self._outgoing.send(node, filters.outgoing(message, term, forced=forced))
+        return self._send_to(self.nodes[node], message)
+
+    def _send_to(self, node: EngineNode, message: Message) -> bool:
+        if message["type"] != "append_entries":
+            if not filters.is_raft(message):
+                return False  # a command left in the library's queue would go its own way
+            message = filters.outgoing(message, self._SyncObj__raftCurrentTerm, forced=self.forced)
+        return self._outgoing.send(node.id, message)
 
     def link_up(self, node: str) -> None:
         """Tell PySyncObj that ``node`` is linked, so that it sends to that node from now on."""
@@ -363,11 +366,9 @@ class Engine(LogMotion):
 
     def majority_silent_s(self, now_s: float) -> float:
         """Return how long this leader has had no answer from a majority, counting itself."""
-        responses = sorted(
-            (self.last_response_s(node) for node in self.voters.values()), reverse=True
-        )
-        needed = (len(responses) + 1) // 2
-        return now_s - responses[needed - 1] if needed else 0.0
+        last = self._SyncObj__lastResponseTime
+        responses: list[float] = sorted([last.get(node, 0.0) for node in self.voters.values()])
+        return now_s - responses[len(responses) // 2] if responses else 0.0
 
     def installed(self, index: int) -> None:
         """Mark the entries up to ``index`` as committed and applied, because a snapshot replaced
@@ -397,15 +398,14 @@ class Engine(LogMotion):
         On a successful acknowledgement the library may set ``nextIndex`` back, and send again what
         is on its way. Links are first in, first out, so that needs no repeat.
         """
-        ahead = None
-        if message["type"] == "next_node_idx" and not message["reset"]:
-            ahead = self._SyncObj__raftNextIndex.get(node)
-        if message["type"] == "next_node_idx" and str(node.id) not in self.members:
-            return  # a former member: the library has no place for it
-        self._SyncObj__onMessageReceived(node, message)
-        if ahead is not None and node in self._SyncObj__raftNextIndex:
-            now = self._SyncObj__raftNextIndex[node]
-            self._SyncObj__raftNextIndex[node] = max(now, ahead)
+        if message["type"] != "next_node_idx":
+            self._SyncObj__onMessageReceived(node, message)
+        elif node.id in self.members:  # the library has no place for a former member
+            next_index = self._SyncObj__raftNextIndex
+            ahead = 0 if message["reset"] else next_index.get(node, 0)
+            self._SyncObj__onMessageReceived(node, message)
+            if ahead and next_index[node] < ahead:
+                next_index[node] = ahead
 
 
 __all__ = ["FAIL_REASON", "Engine", "EngineNode", "Role"]

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any, Final
 from pysyncobj import FAIL_REASON
 
 from tracker_raft.raft.engine.library import SyncObj, syncobj
-from tracker_raft.raft.log.journal import SegmentJournal
+from tracker_raft.raft.log.journal import LogEntry, SegmentJournal
 
 APPLY_BYTES_MAX: Final = 64 * 1024
 """The bytes of commands after which one step stops applying entries."""
@@ -40,6 +40,7 @@ class LogMotion(SyncObj):  # type: ignore[misc]  # the library is untyped
 
     _log: SegmentJournal
     _last_index_seen: int
+    _SyncObj__raftLastApplied: int
 
     if TYPE_CHECKING:
         raftCommitIndex: int
@@ -81,9 +82,7 @@ class LogMotion(SyncObj):  # type: ignore[misc]  # the library is untyped
         last = self._log.last_index
         if self._SyncObj__raftState != LEADS or last <= committed:
             return committed
-        matched = self._SyncObj__raftMatchIndex
-        match = [matched[node] for node in self._SyncObj__otherNodes]
-        match.append(last)
+        match = [last, *map(self._SyncObj__raftMatchIndex.get, self._SyncObj__otherNodes)]
         match.sort(reverse=True)
         agreed: int = match[len(match) // 2]
         if agreed <= committed or self._log.term_at(agreed) != self._SyncObj__raftCurrentTerm:
@@ -93,7 +92,8 @@ class LogMotion(SyncObj):  # type: ignore[misc]  # the library is untyped
     @property
     def advances(self) -> bool:
         """Whether the next step would commit or apply something."""
-        return self.applies_more or self._agreed() > self._SyncObj__raftCommitIndex
+        committed: int = self._SyncObj__raftCommitIndex
+        return self._SyncObj__raftLastApplied < committed or self._agreed() > committed
 
     @property
     def has_more(self) -> bool:
@@ -124,13 +124,16 @@ class LogMotion(SyncObj):  # type: ignore[misc]  # the library is untyped
         self._SyncObj__newAppendEntriesTime: float = 0.0
 
     def send_what_is_new(self, now_s: float) -> None:
-        """Schedule the leader's next append before a step: at once for new entries, and soon for a
+        """Schedule the leader's next append before a tick: at once for new entries, and soon for a
         new commit index."""
+        self._schedule_append(self._agreed(), now_s)
+
+    def _schedule_append(self, agreed: int, now_s: float) -> None:
         last = self._log.last_index
         if last != self._last_index_seen:
             self._SyncObj__newAppendEntriesTime = 0.0
             self._last_index_seen = last
-        elif self._agreed() > self._SyncObj__raftCommitIndex:
+        elif agreed > self._SyncObj__raftCommitIndex:
             due_s = self._SyncObj__newAppendEntriesTime
             self._SyncObj__newAppendEntriesTime = min(due_s, now_s + COMMIT_TOLD_S)
 
@@ -138,14 +141,41 @@ class LogMotion(SyncObj):  # type: ignore[misc]  # the library is untyped
         """Commit the entries that a majority has, apply committed ones, and send the appends that
         are due. Elections, and the check that a majority still answers, are left to PySyncObj's
         tick."""
-        leads = self._SyncObj__raftState == LEADS
-        if leads:
+        if leads := self._SyncObj__raftState == LEADS:
             agreed = self._agreed()
+            self._schedule_append(agreed, now_s)
             self._SyncObj__raftCommitIndex = self._SyncObj__leaderCommitIndex = agreed
+        else:
+            self._last_index_seen = self._log.last_index
         if self._SyncObj__raftLastApplied < self._SyncObj__raftCommitIndex:
             self._SyncObj__applyLogEntries()
         if leads and now_s > self._SyncObj__newAppendEntriesTime:
             self._SyncObj__sendAppendEntries()
+
+    # -- what the library asks of the journal, a dozen times for each append -----------------------
+
+    def _SyncObj__getCurrentLogIndex(self) -> int:
+        return self._log.last_index
+
+    def _SyncObj__getPrevLogIndexTerm(self, following: int) -> tuple[int, int] | tuple[None, None]:
+        term = self._log.term_at(following - 1)
+        return (None, None) if term is None else (following - 1, term)
+
+    def _SyncObj__getEntries(
+        self, first: int | None, count: int | None = None, bytes_max: int | None = None
+    ) -> list[LogEntry]:
+        """Return the entries from index ``first`` on: ``count`` of them at most, and none behind
+        the one that reaches ``bytes_max``."""
+        entries = self._log.entries
+        if first is None or (start := first - self._log.first_index) < 0:
+            return []
+        stop = len(entries) if count is None else min(start + count, len(entries))
+        if bytes_max is not None and stop > start + 1:
+            for place in range(start, stop):
+                bytes_max -= len(entries[place][0])
+                if bytes_max <= 0:
+                    return entries[start : place + 1]
+        return entries[start:stop]
 
     # -- what a tick asks as well ------------------------------------------------------------------
 
@@ -155,6 +185,8 @@ class LogMotion(SyncObj):  # type: ignore[misc]  # the library is untyped
         A node that restarts has a whole log to apply. Meanwhile it votes, acknowledges and answers
         pings, which need none of that. Blocked for seconds it would be taken for dead.
         """
+        if self._SyncObj__raftLastApplied >= self._SyncObj__raftCommitIndex:
+            return False
         waiting, entries = self._SyncObj__commandsWaitingCommit, self._slice()
         until_s = syncobj.monotonicTime() + APPLY_S if len(entries) > 1 else None
         for command, index, term in entries:
@@ -176,6 +208,8 @@ class LogMotion(SyncObj):  # type: ignore[misc]  # the library is untyped
         log = self._log
         start = self._SyncObj__raftLastApplied + 1 - log.first_index
         stop = self._SyncObj__raftCommitIndex + 1 - log.first_index
+        if stop == start + 1:
+            return log.entries[start:stop]
         end, size = start, 0
         while end < stop and size < APPLY_BYTES_MAX:
             size += len(log.entries[end][0]) + ENTRY_BYTES_LEAST

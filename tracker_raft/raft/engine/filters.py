@@ -24,7 +24,7 @@ by rule, against the installed library) and ``tests/property/test_filters_proper
 
 from __future__ import annotations
 
-from typing import NamedTuple, Protocol
+from typing import Any, NamedTuple, Protocol
 
 from tracker_raft.protocol.entries import INDEX_MAX
 from tracker_raft.protocol.wire import Message
@@ -116,15 +116,12 @@ def incoming(message: Message, here: Situation) -> Filtered:
     it."""
     if problem := _malformed(message):
         return Filtered(malformed=problem)
+    kind = message["type"]
     if message["term"] > here.term + TERM_JUMP_MAX:
-        return Filtered(malformed=f"{message['type']} of term {message['term']}, here {here.term}")
-    match message["type"]:
-        case "append_entries":
-            return _append_entries(message, here)
-        case "next_node_idx":
-            return _acknowledgement(message, here)
-        case _:
-            return Filtered(deliver=message)
+        return Filtered(malformed=f"{kind} of term {message['term']}, here {here.term}")
+    if kind == "next_node_idx":
+        return _acknowledgement(message, here)
+    return _append_entries(message, here) if kind == "append_entries" else Filtered(message)
 
 
 def _acknowledgement(message: Message, here: Situation) -> Filtered:
@@ -132,7 +129,7 @@ def _acknowledgement(message: Message, here: Situation) -> Filtered:
         return DROP
     beyond = here.log.last_index + 1
     if message["next_node_idx"] <= beyond:
-        return Filtered(deliver=message)
+        return Filtered(message)
     if message["success"]:
         return Filtered(malformed=f"an acknowledgement beyond entry {here.log.last_index}")
     # The library would ask forever for an entry that it does not have (its "previous entry" is
@@ -145,23 +142,22 @@ def _malformed(message: Message) -> str | None:
     if type(kind) is not str or kind not in RAFT_TYPES:
         return f"message type {kind!r}"
     for name in _FIELDS[kind]:
-        if not _is_index(message.get(name)):
-            return f"{kind} with {name}={message.get(name)!r}"
-    if "flight" in message and not _is_index(message["flight"]):
+        if type(value := message.get(name)) is not int or not 0 <= value <= INDEX_MAX:
+            return f"{kind} with {name}={value!r}"
+    if type(flight := message.get("flight", 0)) is not int or not 0 <= flight <= INDEX_MAX:
         return f"{kind} with a malformed flight"
     if kind == "next_node_idx":
         if message["next_node_idx"] < 2:  # entry 1 is the same in every log; no node lacks it
             return f"{kind} with next_node_idx={message['next_node_idx']}"
-        for name in ("reset", "success"):
-            if type(message.get(name)) is not bool:
-                return f"{kind} with {name}={message.get(name)!r}"
-    if kind == "append_entries":
-        return _malformed_append(message)
-    return None
+        reset, success = message.get("reset"), message.get("success")
+        if type(reset) is not bool:
+            return f"{kind} with reset={reset!r}"
+        return None if type(success) is bool else f"{kind} with success={success!r}"
+    return _malformed_append(message) if kind == "append_entries" else None
 
 
-def _is_index(value: object) -> bool:
-    return type(value) is int and 0 <= value <= INDEX_MAX
+def _are_indexes(index: Any, term: Any) -> bool:
+    return type(index) is type(term) is int and 0 <= index <= INDEX_MAX and 0 <= term <= INDEX_MAX
 
 
 def _malformed_append(message: Message) -> str | None:
@@ -172,7 +168,7 @@ def _malformed_append(message: Message) -> str | None:
     if "prevLogIdx" not in message:
         return None
     index, term = message["prevLogIdx"], message.get("prevLogTerm")
-    if not _is_index(index) or not _is_index(term):
+    if not _are_indexes(index, term):
         return f"append_entries after {index!r} of term {term!r}"
     entries = message.get("entries")
     if type(entries) is not tuple and type(entries) is not list:
@@ -180,7 +176,7 @@ def _malformed_append(message: Message) -> str | None:
     for entry in entries:
         if type(entry) not in (tuple, list) or len(entry) != 3 or type(entry[0]) is not bytes:
             return "an entry that is not (command, index, term)"
-        if not entry[0] or not _is_index(entry[1]) or not _is_index(entry[2]):
+        if not entry[0] or not _are_indexes(entry[1], entry[2]):
             return "an entry without command, index or term"
         if entry[1] != index + 1 or not term <= entry[2] <= message["term"]:
             return f"entry {entry[1]} of term {entry[2]} behind {index} of term {term}"
@@ -197,15 +193,15 @@ def _append_entries(message: Message, here: Situation) -> Filtered:
     before = message["prevLogIdx"]
     if here.log.term_at(before) != message["prevLogTerm"]:
         return Filtered(deliver=message)  # the library answers "reset" and touches nothing
-    entries = [tuple(entry) for entry in message["entries"]]
+    entries = [*map(tuple, message["entries"])]
     last = before + len(entries)
-    known = 0
-    while known < len(entries) and here.log.term_at(entries[known][1]) == entries[known][2]:
+    known, held = 0, min(len(entries), here.log.last_index - before)
+    while known < held and here.log.term_at(entries[known][1]) == entries[known][2]:
         known += 1
     commit = min(message["commit_index"], last)
     if known == len(entries):
         bare = {"type": "append_entries", "term": message["term"], "commit_index": commit}
-        return Filtered(deliver=bare, answer=acknowledge(last))
+        return Filtered(bare, acknowledge(last))
     if known:
         _, before, before_term = entries[known - 1]
         message = {**message, "prevLogIdx": before, "prevLogTerm": before_term}
@@ -214,4 +210,4 @@ def _append_entries(message: Message, here: Situation) -> Filtered:
             fatal=f"the leader of term {message['term']} has other entries from index "
             f"{before + 1} on, but {here.applied} was already applied here"
         )
-    return Filtered(deliver={**message, "entries": entries[known:], "commit_index": commit})
+    return Filtered({**message, "entries": entries[known:], "commit_index": commit})

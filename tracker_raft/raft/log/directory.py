@@ -111,10 +111,10 @@ class Directory:
             self._forget(next(iter(self._open)))
 
     def write(self, name: str, offset: int, data: bytes) -> None:
-        view = memoryview(data)
-        while view:
-            done = os.pwrite(self._file(name), view, offset)
-            view, offset = view[done:], offset + done
+        done = 0
+        while done < len(data):
+            rest = memoryview(data)[done:] if done else data
+            done += os.pwrite(self._file(name), rest, offset + done)
 
     def sync(self, name: str) -> None:
         syscalls.sync_data(self._file(name))

@@ -94,7 +94,7 @@ class DiskTrust:
         """Record that a sync of ``size`` bytes took ``seconds``, on the loop or in the thread."""
         if size > BYTES_MAX:
             return
-        trusted = self.allows(size, now_s)
+        trusted = seconds > FAST_S and self.allows(size, now_s)
         self._slow += ((seconds > FAST_S) - self._slow) / RECENT
         self._run += 1
         if seconds >= STALL_S:

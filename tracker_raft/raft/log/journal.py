@@ -158,9 +158,8 @@ class SegmentJournal:
 
     def term_at(self, index: int) -> int | None:
         """Term of the entry at ``index``; None when it is not in the log."""
-        position = index - self.first_index
-        if self.entries and 0 <= position < len(self.entries):
-            return self.entries[position][2]
+        if self.first_index <= index <= self.last_index and self.entries:
+            return self.entries[index - self.first_index][2]
         return None
 
     # -- durability ------------------------------------------------------------------------------
@@ -238,13 +237,15 @@ class SegmentJournal:
         self.durable += len(batch.bodies)
         index = self.durable_index
         for body in batch.bodies:
-            if body.kind is RecordKind.TRUNCATE:
-                index = min(index, records.read_index_of(body) - 1)
-            elif body.kind is not RecordKind.VOTE:
+            if body.kind in records.WITH_ENTRY:
                 index = records.read_index_of(body)
+            elif body.kind is RecordKind.TRUNCATE:
+                index = min(index, records.read_index_of(body) - 1)
         while self._cuts and self._cuts[0][0] <= self.durable:
             self._cuts.popleft()
-        self.durable_index = min([index, *(cut for _, cut in self._cuts)])
+        for _, cut in self._cuts:
+            index = min(index, cut)
+        self.durable_index = index
         return None
 
     def _add(self, body: Body) -> None:
@@ -304,9 +305,9 @@ class SegmentJournal:
                 f"entry {idx} of {len(command)} bytes, a record is at most "
                 f"{records.RECORD_BYTES_MAX}; not written"
             )
-        self._append((command, idx, term))
+        self._append(entry := (command, idx, term))
         self._add(body)
-        self.added((command, idx, term))
+        self.added(entry)
 
     def clear(self) -> None:
         if self.entries:

@@ -29,7 +29,7 @@ from __future__ import annotations
 
 import struct
 import zlib
-from collections.abc import Iterable
+from collections.abc import Sequence
 from enum import IntEnum
 from typing import Any, NamedTuple
 
@@ -56,6 +56,10 @@ class RecordKind(IntEnum):
     TRUNCATE = 2
     VOTE = 3
     RESET = 4
+
+
+WITH_ENTRY = frozenset({RecordKind.ENTRY, RecordKind.RESET})
+"""The kinds of records after which the log ends with the index that they name."""
 
 
 class Record(NamedTuple):
@@ -117,7 +121,7 @@ def read_index(body: memoryview) -> int:
 
 def read_index_of(body: Body) -> int:
     """The index of an entry, truncate or reset record, without decoding the rest."""
-    return int(_INDEX.unpack_from(body.data)[0])
+    return int.from_bytes(body.data[: _INDEX.size])
 
 
 def read_vote(body: memoryview) -> tuple[int, str | None]:
@@ -129,18 +133,17 @@ def read_reset(body: memoryview) -> tuple[int, int]:
     return index, term
 
 
-def pack_batch(bodies: Iterable[Body], batch: int, chain: int) -> tuple[bytes, int]:
+def pack_batch(bodies: Sequence[Body], batch: int, chain: int) -> tuple[bytes, int]:
     """Encode one batch to follow a record whose CRC is ``chain``. Return the bytes and the CRC of
     the batch's last record."""
-    rows = list(bodies)
-    out = bytearray()
-    for number, (kind, data) in enumerate(rows):
-        flags = kind | (_LAST if number == len(rows) - 1 else 0)
-        payload = _START.pack(flags, batch & BATCH_MASK) + data
+    parts: list[bytes] = []
+    left = len(bodies)
+    for kind, data in bodies:
+        left -= 1
+        payload = _START.pack(kind if left else kind | _LAST, batch & BATCH_MASK) + data
         chain = zlib.crc32(payload, chain)
-        out += _FRAME.pack(len(payload), chain)
-        out += payload
-    return bytes(out), chain
+        parts += _FRAME.pack(len(payload), chain), payload
+    return b"".join(parts), chain
 
 
 @dataclass(slots=True)

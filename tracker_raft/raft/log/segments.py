@@ -277,8 +277,10 @@ class SegmentFiles:
     def begin(self, bodies: list[Body]) -> Batch:
         """Pack ``bodies`` into the next batch to write. Call :meth:`ended` for it before beginning
         another."""
-        size = sum(len(body.data) + RECORD_OVERHEAD_BYTES for body in bodies)
-        if self.segments and self._is_reserved(self._offset + size):
+        end = self._offset
+        for body in bodies:
+            end += len(body.data) + RECORD_OVERHEAD_BYTES
+        if self.segments and self._is_reserved(end):
             data, chain = records.pack_batch(bodies, self._batch + 1, self._chain)
             return self._batch_of(self.segments[-1], 0, self._offset, data, chain, bodies)
         segment = Segment(self._number + 1)
@@ -329,11 +331,10 @@ class SegmentFiles:
             self._note(body, batch.segment)
 
     def _note(self, body: Body, segment: Segment) -> None:
-        data = memoryview(body.data)
-        if body.kind is RecordKind.VOTE:
-            self.vote = records.read_vote(data)
-        elif body.kind is not RecordKind.TRUNCATE:
+        if body.kind in records.WITH_ENTRY:
             segment.last_index = max(segment.last_index, records.read_index_of(body))
+        elif body.kind is RecordKind.VOTE:
+            self.vote = records.read_vote(memoryview(body.data))
 
     def forget_before(self, index: int) -> list[str]:
         """Give up the segments without entries from ``index`` on, except the last one.

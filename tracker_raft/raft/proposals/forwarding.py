@@ -25,6 +25,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
+from itertools import repeat
 from typing import Any, Final
 
 from tracker_raft.config import NodeConfig
@@ -365,9 +366,7 @@ class Forwarding:
             check_run(index, positions, some)
             if self._links.is_member(node):
                 self._engine.learn_commit(node, index)  # clients may read here what is answered
-            replies += [
-                (reply, (index, place)) for place, reply in zip(positions, some, strict=True)
-            ]
+            replies += zip(some, zip(repeat(index), positions), strict=True)
         self._returned(node, message, replies)
 
     def _returned(

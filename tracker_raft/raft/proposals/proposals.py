@@ -9,6 +9,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Sequence
 from functools import partial
+from operator import attrgetter
 
 from tracker_raft.config import NodeConfig
 from tracker_raft.machine import Applied, Outcome, bound
@@ -43,6 +44,7 @@ EXPIRY_PERIOD_MS = 200
 """Minimum pause between entries that only advance the time, so that something expires."""
 EXPIRY_LOOK_MS = 20
 """Minimum pause between two checks whether something is due to expire."""
+_PACKED, _COUNT = attrgetter("packed"), attrgetter("count")
 
 
 def _packed(outcome: Outcome) -> Reply:
@@ -137,7 +139,7 @@ class Proposals:
         """Begin to propose once this leader has applied the no-op of its term. In a ``full`` step,
         also advance logical time, which counts at most a second between two readings."""
         engine = self._engine
-        if engine.leads and not self._leading:
+        if not self._leading and engine.leads:
             self._leading, self._term = True, engine.raftCurrentTerm
             self._clock.lead(self._host.machine.time_ms, now_s)
             self._raising = False
@@ -193,14 +195,14 @@ class Proposals:
         stamp_ms = self._clock.stamp_ms(now_s)
         self._gathered_s = now_s + GATHER_S
         version = self._host.machine.version
-        wall_ms = self._wall_ms() if version >= META_SINCE else 0
         for _ in range(ENTRIES_AT_ONCE):
-            if not (batch := self.queue.take(self._together_bytes, version)):
+            batch = self.queue.take(self._together_bytes, version) if self.queue.waiting else None
+            if not batch:
                 break
             number = self.queue.handed_to(HERE, batch)
             self._entries_under_way += 1
-            count = sum(pending.count for pending in batch)
-            entry = pack_entry(stamp_ms, [pending.packed for pending in batch], count, wall_ms)
+            wall_ms = self._wall_ms() if version >= META_SINCE else 0
+            entry = pack_entry(stamp_ms, [*map(_PACKED, batch)], sum(map(_COUNT, batch)), wall_ms)
             self._engine.propose(entry, partial(self._settled, number, batch, self._term, now_s))
         if version < NEWEST and not self._raising:
             self._raise_version(version, stamp_ms)
@@ -246,7 +248,7 @@ class Proposals:
                 self.queue.write_log.slow(batch, now_s, "as the leader", stages)
         if reason == FAIL_REASON.SUCCESS and result is not None:
             index, applied = result
-            replies = [_packed(outcome) for outcome in applied.outcomes]
+            replies = [*map(_packed, applied.outcomes)]
             positions: Sequence[At] | None = applied.positions
             if applied.again:
                 places = range(len(replies)) if positions is None else applied.positions or ()

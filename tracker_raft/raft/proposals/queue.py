@@ -24,6 +24,7 @@ import heapq
 import math
 from collections import deque
 from collections.abc import Sequence
+from operator import attrgetter
 
 from tracker_raft import versions
 from tracker_raft.config import NodeConfig
@@ -50,6 +51,7 @@ from tracker_raft.support.boundary import Boundary
 
 Batch = list[Pending]
 _PUBLISH = Publish.op
+_IS_REMOTE = attrgetter("remote")
 
 
 def _ignore(*answer: object) -> None:
@@ -99,9 +101,10 @@ class ProposalQueue:
         size = len(packed)
         if size > self.operation_bytes_max:
             raise TooLarge(f"operation of {size} bytes, limit {self.operation_bytes_max}; not run")
-        refusal = self.refusal(unless_full=own or (op in STEERING and self._has_reserve()))
-        if refusal is not None:
-            raise refusal
+        if self.admission.under_way >= self.admission.limit:
+            refusal = self.refusal(unless_full=own or (op in STEERING and self._has_reserve()))
+            if refusal is not None:
+                raise refusal
         work = size if op == _PUBLISH else self._host.machine.work_of(op, size)
         self._take_in(Pending(packed, op, work, done, deadline_s, since_s))
 
@@ -222,8 +225,7 @@ class ProposalQueue:
         self._put_back(batch[len(replies) :], unknown=True)
         again: list[tuple[Pending, bool]] = []
         for pending, (reply, at) in zip(batch, replies, strict=False):
-            code = None if at[0] > 0 else error_of(reply)
-            if code in ("no_leader", "outcome_unknown", "busy"):
+            if at[0] <= 0 and (code := error_of(reply)) in ("no_leader", "outcome_unknown", "busy"):
                 again.append((pending, code == "outcome_unknown"))
             else:
                 self._answer(pending, reply, at)
@@ -261,7 +263,8 @@ class ProposalQueue:
         self.admission.pass_time(now_s)
         due, early = self._due, self._due_early
         while due and (due[0].answered or due[0].deadline_s <= now_s):
-            self._expire(due.popleft(), now_s)
+            if not (pending := due.popleft()).answered:
+                self._expire(pending, now_s)
         while early and (early[0][2].answered or early[0][0] <= now_s):
             self._expire(heapq.heappop(early)[2], now_s)
         while self.waiting and self.waiting[0].answered:
@@ -285,7 +288,7 @@ class ProposalQueue:
 
     def refuse_remote(self) -> None:
         """Refuse the operations that other trackers forwarded, because this node does not lead."""
-        for pending in [p for p in self.waiting if p.remote]:
+        for pending in [*filter(_IS_REMOTE, self.waiting)]:
             self._refuse(pending, NoLeader("this tracker does not lead; not run"))
 
     def return_to_clients(self) -> None:

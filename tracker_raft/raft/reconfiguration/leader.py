@@ -267,11 +267,13 @@ class Reconfiguration:
     def step(self, now_s: float) -> None:
         """Expire overdue membership changes. On the leader, also promote learners and log new
         addresses. Every full step calls this."""
-        for waiting in [one for one in self._waiting if one.deadline_s <= now_s]:
-            self._give_up(waiting, "was not committed in time")
+        for waiting in tuple(self._waiting):
+            if waiting.deadline_s <= now_s:
+                self._give_up(waiting, "was not committed in time")
         configuration = self._membership.in_force
-        leads = self._engine.role is Role.LEADER
-        if not leads or not configuration.learners:
+        engine = self._engine
+        leads = engine.role is Role.LEADER
+        if not leads or len(engine.members) == len(engine.voters):  # no learners
             self._learning.clear()
             if leads and now_s >= self._look_s:
                 self._look_s = now_s + LOOK_S
@@ -343,7 +345,7 @@ class Reconfiguration:
                 return
 
     def deadline_s(self) -> float | None:
-        return min((one.deadline_s for one in self._waiting), default=None)
+        return min(one.deadline_s for one in self._waiting) if self._waiting else None
 
     def lost_leadership(self) -> None:
         """Fail the uncommitted membership changes with an unknown outcome, because they may still

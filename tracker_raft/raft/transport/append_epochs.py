@@ -16,7 +16,7 @@ answer, so the current epoch is always answered in the end.
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import defaultdict
 
 from tracker_raft.protocol.wire import Message
 
@@ -26,7 +26,7 @@ class AppendEpochs:
     follower, and the one that this node echoes to its leader."""
 
     def __init__(self) -> None:
-        self._sending: Counter[str] = Counter()
+        self._sending: defaultdict[str, int] = defaultdict(int)
         self._answering = 0
 
     def stamp(self, node: str, message: Message) -> Message:

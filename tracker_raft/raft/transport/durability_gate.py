@@ -14,18 +14,13 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterable, Iterator
-from typing import NamedTuple
 
 from tracker_raft.protocol.wire import Message
 
 REPEATS_MAX = 256
 """A longer queue takes no repeated message: each heartbeat brings one while a disk hangs."""
-
-
-class _Promise(NamedTuple):
-    position: int
-    node: str
-    message: Message
+_Promise = tuple[int, str, Message]
+"""The position in the journal that a message rests on, its receiver, and the message."""
 
 
 class DurabilityGate:
@@ -33,24 +28,23 @@ class DurabilityGate:
     until its journal is on disk."""
 
     def __init__(self) -> None:
-        self._promises: deque[_Promise] = deque()
+        self.held: deque[_Promise] = deque()
+        """The outgoing messages that wait. Callers must not change it."""
         self._acknowledged: dict[str, deque[Message]] = {}
 
     def hold(self, position: int, node: str, message: Message) -> None:
         """Hold a ``message`` to ``node`` until the journal is durable up to ``position``."""
-        promise = _Promise(position, node, message)
-        if len(self._promises) < REPEATS_MAX or self._promises[-1] != promise:
-            self._promises.append(promise)
+        promise = position, node, message
+        if len(self.held) < REPEATS_MAX or self.held[-1] != promise:
+            self.held.append(promise)
 
     def promises(self, durable: int) -> Iterable[tuple[str, Message]]:
         """Remove and return, in order, the held messages that may leave now that the journal is on
         disk up to ``durable``."""
-        return self._leaving(durable) if self._promises else ()
-
-    def _leaving(self, durable: int) -> Iterator[tuple[str, Message]]:
-        while self._promises and self._promises[0].position <= durable:
-            _, node, message = self._promises.popleft()
-            yield node, message
+        held, leaving = self.held, []
+        while held and held[0][0] <= durable:
+            leaving.append(held.popleft()[1:])
+        return leaving
 
     def must_wait(self, node: str, message: Message, durable_index: int) -> bool:
         """Hold a follower's acknowledgement if it must wait for this leader's own disk, and return
@@ -86,7 +80,7 @@ class DurabilityGate:
     def link_lost(self, node: str) -> None:
         """Drop what belongs to a broken link: another process may run at its other end by now."""
         self._acknowledged.pop(node, None)
-        self._promises = deque(promise for promise in self._promises if promise.node != node)
+        self.held = deque(promise for promise in self.held if promise[1] != node)
 
 
 def _is_above(message: Message, durable_index: int) -> bool:

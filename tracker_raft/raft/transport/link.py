@@ -115,12 +115,16 @@ class TrackerLink(asyncio.BufferedProtocol):
         """Whether the link was refused, so that further messages are ignored."""
         self._ignored_bytes = 0
         self._out: list[bytes] = []
+        self._is_backed_up = False
+        """Whether the kernel has not taken all that was sent."""
+        self._frame_bytes_max = links.config.limits.link_frame_bytes_max
         self._timer: asyncio.TimerHandle | None = None
         self._transport: asyncio.Transport | None = None
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         assert isinstance(transport, asyncio.Transport)
         self._transport = transport
+        transport.set_write_buffer_limits(high=0)
         if self.place is None:
             hello_s = self.links.config.limits.hello_timeout_s
             self._timer = self.links.loop.call_later(hello_s, self.close, "no hello")
@@ -174,10 +178,14 @@ class TrackerLink(asyncio.BufferedProtocol):
             return
         routine = True
         try:
-            for message in self._decoder.feed(data):
+            whole = self._decoder.whole(data)
+            for message in self._decoder.feed(data) if whole is None else (whole,):
                 kind = message.get("type")
                 routine = routine and type(kind) is str and kind in ROUTINE
-                self._received(message)
+                if self.hello is None or self.hello.probe or kind == "refused":
+                    self._received(message)
+                else:
+                    self._member_message(self.hello.node, kind, message)
                 if self._transport is None or self._ignoring:
                     return
         except P2PError as error:
@@ -192,6 +200,7 @@ class TrackerLink(asyncio.BufferedProtocol):
             self.links.loop.call_soon(self._acknowledge_now)  # after the message was handled
 
     def _received(self, message: Message) -> None:
+        """Handle a refusal, or a message of a node that is not linked."""
         if message.get("type") == "refused":
             self._refused(message)
         elif self.hello is None:
@@ -209,21 +218,19 @@ class TrackerLink(asyncio.BufferedProtocol):
                 self._ignore_more(error.message)
             else:
                 self._hello_received(hello)
-        elif self.hello.probe:
-            raise BadRequest("another message behind a probe")
         else:
-            self._member_message(self.hello.node, message)
+            raise BadRequest("another message behind a probe")
 
     def _acknowledge_now(self) -> None:
         if self._transport is not None:
             tcp.acknowledge_now(self._transport.get_extra_info("socket"))
 
-    def _member_message(self, node: str, message: Message) -> None:
+    def _member_message(self, node: str, kind: object, message: Message) -> None:
         if self.links.refused:  # only now it is known that the other side linked as well
             self.links.refused.pop(node, None)
-        if message.get("type") == "authorities":
+        if kind == "authorities":
             self.links.on_authorities(message)
-        elif message.get("type") == "ping":
+        elif kind == "ping":
             self.links.on_ping(node, message)
         else:
             self.links.owner.link_message(node, message)
@@ -255,7 +262,7 @@ class TrackerLink(asyncio.BufferedProtocol):
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None
-        self._decoder.frame_bytes_max = self.links.config.limits.link_frame_bytes_max
+        self._decoder.frame_bytes_max = self._frame_bytes_max
         self._decoder.values_max = None  # an append of a member may have many entries
         self.links.adopt(self)
 
@@ -346,20 +353,28 @@ class TrackerLink(asyncio.BufferedProtocol):
     def send(self, message: Message) -> bool:
         """Queue a frame; :meth:`flush` writes it. Returns whether it is the first one. Raises
         :class:`TooLarge`, and then queues nothing."""
-        self._out.append(wire.encode(message, self.links.config.limits.link_frame_bytes_max))
+        self._out.append(wire.encode(message, self._frame_bytes_max))
         return len(self._out) == 1
 
     def flush(self) -> None:
         if self._out and self._transport is not None:
             self._transport.write(b"".join(self._out))
             self._out.clear()
-            if self.backlog > self.links.config.limits.link_buffer_bytes_max:
+            if self._is_backed_up and self.backlog > self.links.config.limits.link_buffer_bytes_max:
                 self.close(f"{self.backlog} bytes wait to be sent")
+
+    def pause_writing(self) -> None:
+        self._is_backed_up = True
+
+    def resume_writing(self) -> None:
+        self._is_backed_up = False
 
     @property
     def backlog(self) -> int:
         """Bytes given to the connection that the kernel has not taken yet."""
-        return 0 if self._transport is None else self._transport.get_write_buffer_size()
+        if not self._is_backed_up or self._transport is None:
+            return 0
+        return self._transport.get_write_buffer_size()
 
     def close(self, reason: str) -> None:
         """Close the connection now and log ``reason``."""

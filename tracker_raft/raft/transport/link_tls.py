@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import ssl
 from collections.abc import Callable
+from weakref import WeakKeyDictionary
 
 from tracker_raft.errors import BadRequest
 from tracker_raft.identity.credentials import Trust
@@ -37,6 +38,8 @@ class LinkTls:
         self._own = own or Protection()
         self._is_revoked = is_revoked
         self._has_certificate = has_certificate
+        self._principals: WeakKeyDictionary[asyncio.BaseTransport, Principal] = WeakKeyDictionary()
+        """The owner of each connection's certificate, which is checked every second."""
 
     def accept(self) -> ssl.SSLContext | None:
         """Return the TLS context for accepting links and probes, or None without credentials."""
@@ -63,7 +66,8 @@ class LinkTls:
         none."""
         if self._own.accepts_clear and not is_secure(transport):
             return
-        other = Principal.of(transport.get_extra_info("peercert"))
+        if (other := self._principals.get(transport)) is None:
+            other = self._principals[transport] = Principal.of(transport.get_extra_info("peercert"))
         if other.role is not AccessRole.TRACKER or other.name != node:
             raise BadRequest(f"expected the certificate of tracker {node}, found that of {other}")
         if self._is_revoked(other.key):

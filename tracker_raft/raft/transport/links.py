@@ -571,7 +571,7 @@ class TcpLinks:
 
     async def _keep_alive(self) -> None:
         while True:
-            await asyncio.sleep(PING_PERIOD_S)
+            await asyncio.sleep(tasks.until_tick_s(PING_PERIOD_S))
             now_s = self.loop.time()
             self._announce_self()
             for member in self._removal_notices.due():

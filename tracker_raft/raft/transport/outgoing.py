@@ -112,6 +112,12 @@ class Outgoing:
             else:
                 self._links.send(node, message)
         self._send_promises()
+        if journal.durable < journal.position or self._reported_full:
+            self._sync()
+
+    def _sync(self) -> None:
+        """Give the new journal records to the disk."""
+        journal = self._journal
         while journal.flush(self._writer, self._written):
             self.disk.idle()
             self._became_durable()
@@ -127,7 +133,7 @@ class Outgoing:
     def _send_promises(self) -> None:
         """Send the held votes and acknowledgements whose journal records are durable, and all that
         the links queued."""
-        for node, message in self.gate.promises(self._journal.durable):
+        for node, message in self.gate.promises(self._journal.durable) if self.gate.held else ():
             if message["type"] == "next_node_idx" and message["success"]:
                 self._acknowledge(node, message)
             else:

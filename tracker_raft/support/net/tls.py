@@ -67,6 +67,9 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
         self._is_put_off = False
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_side=server_side)
+        self._records: Any = self._tls
+        """What encrypts and decrypts. After the handshake it is the built-in object, to which
+        :class:`ssl.SSLObject` only passes these calls on."""
         self._fallback = context.fallback if isinstance(context, FallbackContext) else None
         self._hello = bytearray()
         """The bytes of the client's hello, kept while the handshake may still begin again with the
@@ -140,6 +143,7 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
         else:
             self._flush()
             self._ready = True
+            self._records = getattr(self._tls, "_sslobj", self._tls)
             self._shaken(None)
             self._protocol.connection_made(self)
 
@@ -156,7 +160,7 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
         try:
             # To read until there is nothing more would end in an exception, which costs as much.
             while self._incoming.pending and not over:
-                count: Any = self._tls.read(len(buffer) - size, buffer[size:])
+                count = self._records.read(len(buffer) - size, buffer[size:] if size else buffer)
                 size += count
                 over = not count  # the other side closes
         except ssl.SSLWantReadError:
@@ -200,14 +204,14 @@ class TlsTransport(asyncio.Transport, asyncio.BufferedProtocol):
     # -- the transport of the application --------------------------------------------------------
 
     def write(self, data: bytes | bytearray | memoryview) -> None:
-        if self._closing:
+        if self._closing or self._transport is None:
             return
-        written = self._tls.write(data)
+        written = self._records.write(data)
         if written < len(data):
             rest = memoryview(data)
             while written < len(data):
-                written += self._tls.write(rest[written:])
-        self._flush()
+                written += self._records.write(rest[written:])
+        self._transport.write(self._outgoing.read())
 
     def get_write_buffer_size(self) -> int:
         return 0 if self._transport is None else self._transport.get_write_buffer_size()

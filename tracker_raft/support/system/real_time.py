@@ -34,6 +34,8 @@ def monotonic() -> float:
 
 
 def _wall_clock(name: str) -> Any:
+    if "time_machine" not in sys.modules and "freezegun.api" not in sys.modules:
+        return getattr(_time, name)
     machine = getattr(sys.modules.get("time_machine"), "escape_hatch", None)
     if machine is not None and machine.is_travelling():
         return getattr(machine.time, name)

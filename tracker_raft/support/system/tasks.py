@@ -41,6 +41,13 @@ class Slices:
             self._ends_s = perf_counter() + self._slice_s
 
 
+def until_tick_s(period_s: float) -> float:
+    """Return the time until the running loop's clock shows a multiple of ``period_s``. Tasks that
+    rest for so long share one wake-up, which costs more than most of their work."""
+    left_s = -asyncio.get_running_loop().time() % period_s if period_s else 0.0
+    return left_s if left_s > period_s / 10 else left_s + period_s
+
+
 def lasting(
     loop: asyncio.AbstractEventLoop,
     boundary: Boundary,

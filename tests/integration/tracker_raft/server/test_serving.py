@@ -406,7 +406,7 @@ DEEPER: Final[list[tuple[str, object, str, dict[str, Any]]]] = [
     ("a lease", TrackerMachine, "lease_left_ms", {"op": "renew", "peer": "p"}),
     ("changes", ChangeHistory, "read", {"op": "watch", "index": 0}),
     ("a deadline", Requests, "deadline_s", {"op": "ping"}),
-    ("an answer", ClientConnection, "_give", {"op": "open_session"}),
+    ("an answer", ClientConnection, "_send", {"op": "open_session"}),
     ("a frame that leaves", ClientConnection, "_flush", {"op": "ping"}),
     ("a request", ClientConnection, "_take", {"op": "ping"}),
     ("who is gone", Server, "lost", {"op": "ping"}),

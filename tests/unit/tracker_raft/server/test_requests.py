@@ -29,6 +29,7 @@ from tracker_raft.protocol import commands
 from tracker_raft.protocol.commands import INTEGER_MAX, Level, check_int
 from tracker_raft.protocol.entries import ROWS_SINCE, unpack_operation
 from tracker_raft.protocol.signatures import SIGNER_BYTES, Signature
+from tracker_raft.raft.proposals.admission import AdmissionControl
 from tracker_raft.raft.proposals.pending import NOWHERE
 from tracker_raft.server.connection import OPENING_MAX
 from tracker_raft.server.requests import SHORT_PAGE
@@ -96,6 +97,8 @@ class Asked:
             term=1,
             read=lambda level, seen, deadline_s, done, **more: done(None),
             take_requested_step=lambda: None,
+            admission=AdmissionControl(1),
+            members_index=int,
             time_ms=lambda: 0,
         )
         self.server = asyncio.run(self._make())

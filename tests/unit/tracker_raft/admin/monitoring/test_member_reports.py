@@ -66,7 +66,7 @@ def test_a_report_ages_until_the_next_one() -> None:
 def test_what_is_committed_after_a_report_is_no_lag() -> None:
     """Broken: under load a healthy tracker is shown thousands of entries behind."""
     commit = 90
-    reports = MemberReports(lambda: MemberReport(commit=commit), Clock())
+    reports = MemberReports(MemberReport, Clock(), lambda: commit)
     assert reports.lag("other") is None
     reports.received("other", {"report": {"applied": 88}})
     commit = 5000
