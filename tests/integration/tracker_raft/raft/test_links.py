@@ -41,6 +41,31 @@ from tracker_raft.support.net.acceptor import TLS_REFUSAL
 
 
 @story
+async def test_a_link_knows_its_backlog_and_ends_at_its_limit(tmp_path: Path) -> None:
+    """Broken: a leader piles up entries for a follower that does not read, or holds them back for
+    one that reads again."""
+    limits = replace(LIMITS, link_buffer_bytes_max=4 * MIB)
+    async with AsyncExitStack() as stack:
+        both = [replace(config, limits=limits) for config in configs(tmp_path, *"ab")]
+        (a, _), _ = [await stack.enter_async_context(running(config)) for config in both]
+        await until(lambda: a.linked("b"))
+
+        def send() -> None:
+            a.send("b", {"type": "x", "data": bytes(MIB // 64)})
+            a.flush()
+
+        while not a.backlog("b"):  # the other end runs in this loop, so it reads nothing meanwhile
+            send()
+        assert a.backlog("b") < MIB // 32
+        await until(lambda: not a.backlog("b"))
+        backlogs = [0]
+        while len(backlogs) < 10_000 and backlogs[-1] == max(backlogs):
+            send()
+            backlogs.append(a.backlog("b"))
+        assert 3 * MIB < max(backlogs) <= 4 * MIB and backlogs[-1] == 0
+
+
+@story
 async def test_each_pair_has_one_link_and_messages_arrive_in_order(tmp_path: Path) -> None:
     """Broken: trackers do not find each other, or what one says arrives in another order."""
     async with AsyncExitStack() as stack:

@@ -222,6 +222,22 @@ def test_a_deadline_that_moved_on_costs_no_step_and_no_new_timer(story: Story) -
     assert story.done == ["log"]
 
 
+def test_a_full_step_sets_one_timer(story: Story, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Broken: each heartbeat of an idle leader sets a timer, cancels it and sets another."""
+    timers, call_at = [], story.clock.call_at
+
+    def renew() -> None:
+        now_s = story.clock.time()
+        story.steps.log_step_due(now_s + 0.0501, now_s)
+        story.steps.full_step_due(now_s + 0.05, now_s)
+
+    story.then = renew
+    renew()
+    monkeypatch.setattr(story.clock, "call_at", lambda *call: timers.append(call) or call_at(*call))
+    story.clock.until(story.clock.time() + 0.52)
+    assert story.done == ["full"] * 10 and len(timers) == 10
+
+
 def test_what_is_due_while_something_is_asked_for_is_done_with_it(story: Story) -> None:
     """Broken: a busy node never looks at its elections, because there is always work before."""
     now_s = story.clock.now_s

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import copy
 import itertools
+import random
 from dataclasses import replace
 from typing import Any
 
@@ -511,3 +513,32 @@ def test_a_voter_waits_for_the_disks_as_well() -> None:
     node.elections.voted("n1", node.state)
     assert node.at(2 * TIMEOUT_S, vote_s=5 * TIMEOUT_S) == []
     assert any(node.at((6 + at / 4) * TIMEOUT_S) for at in range(4))
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_a_policy_that_rests_would_have_done_nothing(seed):
+    """Broken: a follower that skips the policy misses an election or a candidate."""
+    chance, node, rests = random.Random(seed), Node(), 0
+    facts = [
+        *[node.hears] * 8,
+        lambda: node.pre_vote_requested("n3"),
+        lambda: node.vote_requested("n3", chance.choice([3, 4])),
+        lambda: node.pre_vote_answered("n3", granted=True),
+        lambda: node.elections.leader_gone("n2", node.state),
+        lambda: node.elections.postpone(node.state.now_s + 1),
+        lambda: node.elections.term_hinted(4),
+        lambda: node.elections.set_voters(frozenset({"n2", "n3"}), votes=chance.random() < 0.7),
+        node.elections.transferred,
+    ]
+    for _ in range(200):
+        chance.choice(facts)()
+        now_s = node.state.now_s + TIMEOUT_S * chance.choice([0, 0.3, 0.3, 1.1])
+        timeout_s = TIMEOUT_S * chance.choice([1, 1, 4])
+        until_s = node.elections.rests_until_s(now_s, timeout_s)
+        before = copy.deepcopy(vars(node.elections))
+        actions = node.at(now_s, timeout_s=timeout_s, late_s=chance.choice([0, TIMEOUT_S]))
+        if until_s is not None:
+            rests += 1
+            assert (actions, vars(node.elections)) == ([], before)
+            assert until_s == node.elections.deadline_s(node.state)
+    assert 0 < rests < 200

@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+from types import SimpleNamespace
 
-from tracker_raft.support.system.tasks import Slices
+import pytest
+
+from tracker_raft.support.system.tasks import Slices, until_tick_s
 
 
 def test_a_long_document_waits_while_a_leader_is_elected() -> None:
@@ -29,3 +32,13 @@ def test_a_long_document_waits_while_a_leader_is_elected() -> None:
         return said
 
     assert asyncio.run(story()) == ["first slice", "elected", "second slice"]
+
+
+@pytest.mark.parametrize(
+    ("now_s", "period_s", "wakes_s"),
+    [(7.2, 1, 8), (7.6, 1, 8), (7.6, 0.5, 8), (7.2, 2, 8), (8, 1, 9), (7.999, 1, 9), (7.2, 0, 7.2)],
+)
+def test_periodic_tasks_wake_together(monkeypatch, now_s, period_s, wakes_s):
+    """Broken: an idle tracker wakes once for each task, or twice when a timer fires early."""
+    monkeypatch.setattr(asyncio, "get_running_loop", lambda: SimpleNamespace(time=lambda: now_s))
+    assert now_s + until_tick_s(period_s) == pytest.approx(wakes_s)
