@@ -345,8 +345,7 @@ class TrackerMachine:
     def quota(self, actor: Actor, kind: str) -> int:
         """Return the quota of ``actor`` for one of :data:`~tracker_raft.protocol.quotas.KINDS`,
         where 0 means no limit."""
-        account = self._tables.accounts.of(actor.key)
-        return self._tables.accounts.quota(account, kind, is_operator=actor.is_operator)
+        return self._tables.accounts.quota_of(actor, kind)
 
     def session_key(self, session: int) -> str:
         """Return the key id of the user who opened a session, or an empty string."""

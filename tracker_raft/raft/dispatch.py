@@ -110,10 +110,30 @@ class Dispatcher:
         if type(kind) is not str:
             self._hand_on(node, message)
         elif self._is_allowed(node, REQUIRED.get(kind), message):
-            if kind in filters.RAFT_TYPES:
-                self.raft_message(node, message)
-            else:
+            if kind not in filters.RAFT_TYPES:
                 self._hand_on(node, message)
+            elif message.get("entries") != () or not self._take_idle_heartbeat(node, message):
+                self.raft_message(node, message)
+
+    def _take_idle_heartbeat(self, node: str, message: Message) -> bool:
+        """Answer ``message`` if it only repeats what this node knows, and return whether it does.
+        The filters and the engine would change nothing for it."""
+        engine, journal = self._engine, self._journal
+        term, last = engine.raftCurrentTerm, journal.last_index
+        known = {
+            "type": "append_entries",
+            "term": term,
+            "commit_index": engine.raftCommitIndex,
+            "entries": (),
+            "prevLogIdx": last,
+            "prevLogTerm": journal.entries[-1][2],
+            "flight": self._epochs.answered,
+        }
+        if message != known or engine.leader != node or journal.durable < journal.position:
+            return False
+        self._elections.append_received(node, known, waits=False)
+        engine.send(node, filters.acknowledge(last))
+        return True
 
     def _is_allowed(self, node: str, required: str | None, message: Message) -> bool:
         match required:

@@ -39,6 +39,7 @@ from tracker_raft.raft.election.timeout import ElectionTimeout
 from tracker_raft.raft.election.transfer import Done, LeadershipTransfer
 from tracker_raft.raft.engine import filters
 from tracker_raft.raft.engine.engine import Engine, Role
+from tracker_raft.raft.engine.fast_path import COMMIT_TOLD_S
 from tracker_raft.raft.interfaces import Links, Scheduler
 from tracker_raft.raft.log.directory import DiskWriter, Storage
 from tracker_raft.raft.membership.members import IndexedConfiguration, membership_at_start
@@ -359,8 +360,13 @@ class Replica:
         self._steps.full_step_due(self._due_s(now_s), now_s)
 
     def _due_s(self, now_s: float) -> float:
-        """When the next full step is due. A leader takes one each heartbeat period."""
-        if self.leads or (due_s := self._elections.deadline_s()) <= now_s:
+        """When the next full step is due. A leader takes one with each heartbeat, so that it wakes
+        once for both. It takes none for the append that tells a commit."""
+        if self.leads:
+            due_s, soonest_s = self.engine.deadline(), now_s + 2 * COMMIT_TOLD_S
+        else:
+            due_s, soonest_s = self._elections.deadline_s(), now_s
+        if due_s <= soonest_s:
             due_s = now_s + self.config.timing.heartbeat_s
         for deadline_s in (self._transfer.deadline_s(), self._reconfiguration.deadline_s()):
             if deadline_s is not None:

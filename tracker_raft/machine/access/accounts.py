@@ -126,6 +126,12 @@ class AccountTable(StatePart):
             limit = UNLIMITED if account.operating or is_operator else self._common(kind)
         return limit
 
+    def quota_of(self, actor: Actor, kind: str) -> int:
+        """Return the limit of ``kind`` for ``actor``. Each request asks for one."""
+        if not self._own and kind != "names":
+            return UNLIMITED
+        return self.quota(self.of(actor.key), kind, is_operator=actor.is_operator)
+
     def _common(self, kind: str) -> int:
         default = self._limits.names_per_key if kind == "names" else UNLIMITED
         return self._own.get(b"", _NONE).get(kind, default)

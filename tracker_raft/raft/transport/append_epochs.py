@@ -27,7 +27,8 @@ class AppendEpochs:
 
     def __init__(self) -> None:
         self._sending: defaultdict[str, int] = defaultdict(int)
-        self._answering = 0
+        self.answered = 0
+        """The epoch of the last append, which this node's acknowledgements echo."""
 
     def stamp(self, node: str, message: Message) -> Message:
         """Stamp an append with its epoch, an acknowledgement with the one it answers."""
@@ -35,12 +36,12 @@ class AppendEpochs:
             case "append_entries":
                 return {**message, "flight": self._sending[node]}
             case "next_node_idx":
-                return {**message, "flight": self._answering}
+                return {**message, "flight": self.answered}
         return message
 
     def answering(self, append: Message) -> None:
         """Remember the epoch of ``append``, so that the next acknowledgements echo it."""
-        self._answering = append.get("flight", 0)
+        self.answered = append.get("flight", 0)
 
     def current(self, node: str, acknowledgement: Message) -> Message:
         """Return ``acknowledgement``, without its request to resend from another index if it is of
