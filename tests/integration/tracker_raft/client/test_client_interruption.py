@@ -153,7 +153,7 @@ def test_a_handshake_ends(tmp_path):
 
 def test_the_wait_for_a_name_server_ends(monkeypatch):
     asked, over = threading.Event(), threading.Event()
-    monkeypatch.setattr(dialling, "_ask", lambda _: (asked.set(), over.wait(LONG_S), ())[2])
+    monkeypatch.setattr(dialling, "resolve", lambda _: (asked.set(), over.wait(LONG_S), ())[2])
     with TrackerClient(["localhost:1"], config=ENDLESS) as client:
         try:
             assert type(interrupt(client.list, asked.is_set)) is LocalError
