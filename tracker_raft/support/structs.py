@@ -25,9 +25,9 @@ _METHODS: Final = {
 }
 """The methods that each argument of the ``dataclass`` decorator adds."""
 _DESCRIPTION: Final = ("__dataclass_fields__", "__dataclass_params__", "__match_args__")
-_FILLED_MAX: Final = 32
-"""How many instances of a class a loop fills before ``__init__`` is compiled. Compiling takes as
-long as filling about so many."""
+_FILLED_MAX: Final = 8
+"""How many instances of a class a loop fills before ``__init__`` is compiled. A short command makes
+fewer of most classes, and a service pays for these in vain."""
 _PLAIN: Final[Field[Any]] = dataclasses.field()
 _DECLARED: Final[dict[type, _Declared]] = {}
 _USUAL: Final = {

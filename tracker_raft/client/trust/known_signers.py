@@ -165,11 +165,12 @@ class SharedLines:
         """Replace the file's lines with what ``change`` returns for them. None leaves them as they
         are."""
         with self._lock:
-            if change(self._read()) is None:  # the usual case: nothing new
+            if (lines := change(before := self._read())) is None:  # the usual case: nothing new
                 return
             try:
                 with self._locked_file():
-                    lines = change(self._read())
+                    if (now := self._read()) != before:
+                        lines = change(now)
                     if lines is not None:
                         self._write(lines)
             except (OSError, LocalError) as error:

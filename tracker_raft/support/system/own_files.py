@@ -52,6 +52,8 @@ def user_name(uid: int) -> str:
 
 def make_directories(path: Path) -> None:
     """Make ``path`` and its missing parents, accessible to the owner only. Raises ``OSError``."""
+    if path.is_dir():
+        return
     for missing in reversed([place for place in (path, *path.parents) if not place.exists()]):
         with suppress(FileExistsError):
             missing.mkdir(mode=DIRECTORY_MODE)
