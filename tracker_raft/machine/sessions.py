@@ -271,6 +271,7 @@ class SessionTable(TimedPart):
             raise SessionExpired(f"request session {number} is not known; nothing was run")
         if not 1 <= low <= seq:
             raise BadRequest(f"seq is {seq} and low is {low}, expected 1 <= low <= seq; not run")
+        # The first limit is never the higher one, and is quicker to look up.
         if low > session.low + self._limits.session_skip_max and low > session.low + self._skip_max:
             raise LimitReached(
                 f"low of session {number} is {low}, {session.low} before: it may rise by "

@@ -234,7 +234,9 @@ class TrackerMachine:
                 self._tables.audit.note_write(position, actor, operation, ok)
             reply = {"ok": ok}
         except P2PError as error:
-            reply, mark = error.to_wire(), mark or mark_of(operation)
+            reply = error.to_wire()
+            if mark == 0:  # a publish needs its mark only now that it is refused
+                mark = mark_of(operation)
         self._sessions.record(session, seq, reply, position, mark)
         return reply
 

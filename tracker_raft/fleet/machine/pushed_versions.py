@@ -37,6 +37,8 @@ class PushedVersions(StatePart):
         self.overdue = Overdue(digest)
         self.retreats = Retreats(digest)
         self.rows: list[Sized] = [self.attempts.bases, self.overdue.rows, self.retreats.rows]
+        """The tables that can spare a version. The registry keeps this very list, and the rollouts
+        append theirs to it."""
         self._features = features
 
     def tables(self) -> tuple[Table, ...]:

@@ -16,6 +16,7 @@ from machine_driver import content, join, publish, publish_many
 import tracker_raft
 from tracker_raft.machine import TrackerMachine
 from tracker_raft.machine.names.record import Version
+from tracker_raft.machine.tables import LETS_FLEET_REST
 from tracker_raft.protocol import commands as ops
 from tracker_raft.protocol import wire
 from tracker_raft.protocol.entries import pack_entry
@@ -170,3 +171,14 @@ def test_a_write_makes_no_record_of_a_version_for_its_reply() -> None:
         driver.ok(publish("model", "other weights", replace=True))
         driver.ok(ops.Tag("model", "stable", 1).to_wire())
         driver.ok(ops.Remove("model").to_wire())
+
+
+def test_only_reviewed_operations_let_the_fleet_rest():
+    """Broken: a new handler may give a resting fleet work, so that a restarted tracker diverges.
+    Add it here only if it changes no rights and starts none of the fleet's timed work."""
+    assert sorted(LETS_FLEET_REST) == [
+        *("close_session", "complete", "dropped", "join", "join_many", "leave", "list", "lookup"),
+        *("next_versions", "open_session", "peers", "publish", "publish_many", "remove", "renew"),
+        *("retention", "retention_of", "set_own_retention", "set_retention", "tag", "untag"),
+        "versions",
+    ]

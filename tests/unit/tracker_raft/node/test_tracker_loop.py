@@ -35,8 +35,9 @@ def test_the_last_callbacks_follow_all_others_without_another_turn(loop):
     assert loop.seen == ["no wait", "second", "last"]
 
 
-def test_a_last_callback_that_asks_for_another_lets_a_turn_pass(loop):
-    """Broken: a long replay keeps a tracker from its sockets, or stops until a message comes."""
+def test_what_a_last_callback_asks_for_begins_the_next_turn(loop):
+    """Broken: a long replay keeps a tracker from its sockets, or stops until a message comes; or
+    the replies of a step wait behind a whole round of new requests."""
 
     def step():
         loop.seen.append("step")
@@ -45,9 +46,13 @@ def test_a_last_callback_that_asks_for_another_lets_a_turn_pass(loop):
         else:
             loop.stop()
 
-    loop.call_soon(loop.call_last, step)
+    def begin():
+        loop.call_last(step)
+        loop.call_at(0, loop.seen.append, "arrival")  # due timers run with the arrivals
+
+    loop.call_soon(begin)
     loop.run_forever()
-    assert loop.seen == ["no wait", "step"] * 3
+    assert loop.seen == ["no wait", "step", "no wait", "step", "arrival", "step"]
 
 
 def test_a_last_callback_that_fails_ends_neither_the_loop_nor_the_others(loop):
