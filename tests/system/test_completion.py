@@ -18,7 +18,6 @@ from quick_client import client, publish
 from waiting import LIMIT_S
 
 from peer.cli.group import main
-from tracker_raft.support.system import user_dirs
 
 ASKED = {
     "bash": 'tab() { COMPREPLY=(); COMP_WORDS=("$@"); COMP_CWORD=$(($#-1)); '
@@ -104,7 +103,6 @@ def test_bash_inserts_any_name_as_one_word(tmp_path: Path) -> None:
 def test_fish_gets_its_script_where_it_looks_on_a_mac(tmp_path, monkeypatch, config):
     monkeypatch.setenv("HOME", str(tmp_path))
     monkeypatch.setenv("XDG_CONFIG_HOME", "" if config == ".config" else str(tmp_path / config))
-    monkeypatch.setattr(user_dirs, "_place", user_dirs._native_place)
     monkeypatch.setattr(platformdirs, "PlatformDirs", platformdirs.macos.MacOS)
     assert CliRunner().invoke(main, ["completion", "fish"]).exit_code == 0
     assert (tmp_path / config / "fish/completions/p2p-cluster.fish").is_file()

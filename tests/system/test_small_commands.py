@@ -74,7 +74,7 @@ def test_a_short_command_does_little(command, modules, contexts, classes, enviro
     assert counts["contexts"] <= contexts
     assert counts["dataclasses"] <= classes
     if sys.platform == "linux":
-        assert not {"platformdirs", "encodings.idna"}.intersection(counts["all"])
+        assert "encodings.idna" not in counts["all"]
 
 
 def test_an_agent_has_loaded_its_calls_before_it_needs_them(environment, tmp_path):

@@ -1,19 +1,18 @@
 """The user's directories for data, state, configuration and cache; None without a home directory.
 
-A container may run as a user id without an entry in passwd. Linux has its directories where the XDG
-specification says. platformdirs knows those of other systems, but its import delays each command.
+A container may run as a user id without an entry in passwd. platformdirs then raises, or in older
+releases returns a directory ``~`` in the working directory.
 """
 
 from __future__ import annotations
 
 import json
 import os
-import pwd
-import sys
+from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
-from tracker_raft.support.system.late_imports import LATE_IMPORT
+import platformdirs.unix
 
 APP = "p2p-cluster"
 RUN = Path("/run")
@@ -23,25 +22,19 @@ STAND_INS_ENV = "P2P_STAND_INS"
 those of a test, as a JSON object. A directory that the test has chosen itself, through ``HOME`` or
 XDG, is not among them."""
 NO_HOME = "this user has no home directory (HOME is not set, and passwd has no entry)"
-_XDG_DEFAULTS = {
-    "cache": ".cache",
-    "config": ".config",
-    "data": ".local/share",
-    "state": ".local/state",
-}
 
 
 def user_state() -> Path | None:
     """Return the user's directory for the state of commands, such as the cluster last started. It
     may not exist."""
     named = os.environ.get(STATE_DIR_ENV)
-    return Path(named) if named else _place("state")
+    return Path(named) if named else _place(platformdirs.user_state_path)
 
 
 def user_data() -> Path | None:
     """Return the user's default directory for the data of trackers. A cluster needs one of its
     own, and macOS has only one for data, settings and state."""
-    place = _place("data")
+    place = _place(platformdirs.user_data_path)
     if place is None or place != user_config() or os.path.lexists(place / "cluster.json"):
         return place
     return place / "trackers"
@@ -49,18 +42,18 @@ def user_data() -> Path | None:
 
 def user_config() -> Path | None:
     """Return the user's directory for the settings of all commands."""
-    return _place("config")
+    return _place(platformdirs.user_config_path)
 
 
 def user_cache() -> Path | None:
     """Return the user's directory for files that can be recreated."""
-    return _place("cache")
+    return _place(platformdirs.user_cache_path)
 
 
 def fish_completions() -> Path | None:
     """Return the directory from which fish loads the user's completion scripts. Fish follows XDG on
     macOS too."""
-    place = _xdg_place("config")
+    place = _place(lambda app: platformdirs.unix.Unix(app).user_config_path)
     return place and place.parent / "fish" / "completions"
 
 
@@ -89,7 +82,7 @@ def stand_ins() -> dict[str, str]:
 
 
 def _or_stand_in(place: Path) -> Path:
-    return Path(stand_ins().get(str(place), place)) if STAND_INS_ENV in os.environ else place
+    return Path(stand_ins().get(str(place), place))
 
 
 def _may_enter(directory: str) -> bool:
@@ -98,26 +91,9 @@ def _may_enter(directory: str) -> bool:
     return os.access(f"{directory}/.", os.X_OK)
 
 
-def _place(kind: str) -> Path | None:
-    return _xdg_place(kind) if sys.platform == "linux" else _native_place(kind)
-
-
-def _xdg_place(kind: str) -> Path | None:
-    """A variable counts only if its path is absolute."""
-    if (named := os.environ.get(f"XDG_{kind.upper()}_HOME", "")).startswith("/"):
-        return _or_stand_in(Path(named, APP))
-    if not (home := os.environ.get("HOME", "")).startswith("/"):
-        with suppress(KeyError, OSError):
-            home = pwd.getpwuid(os.getuid()).pw_dir
-    return _or_stand_in(Path(home, _XDG_DEFAULTS[kind], APP)) if home.startswith("/") else None
-
-
-def _native_place(kind: str) -> Path | None:
-    """Without a home, platformdirs raises, or in older releases returns a relative path."""
-    with LATE_IMPORT:
-        import platformdirs
+def _place(find: Callable[[str], Path]) -> Path | None:
     try:
-        place: Path = getattr(platformdirs, f"user_{kind}_path")(APP)
+        place = find(APP)
     except (RuntimeError, KeyError, OSError):
         return None
     return _or_stand_in(place) if place.is_absolute() else None

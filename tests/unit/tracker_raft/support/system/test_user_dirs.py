@@ -19,11 +19,11 @@ from tracker_raft.errors import LocalError
 from tracker_raft.support.system import user_dirs
 
 
-@pytest.fixture(params=["xdg", "raises", "tilde"], autouse=True)
+@pytest.fixture(params=["raises", "tilde"], autouse=True)
 def _no_home(
     request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> Iterator[None]:
-    """On Linux; elsewhere with platformdirs as it is, and as it was before 4.3."""
+    """platformdirs as it is, and as it was before 4.3."""
 
     def nowhere(app: str) -> Path:
         if request.param == "raises":
@@ -34,11 +34,7 @@ def _no_home(
         name = f"user_{kind}_path"
         assert getattr(platformdirs, name)
         monkeypatch.setattr(platformdirs, name, nowhere)
-        monkeypatch.delenv(f"XDG_{kind.upper()}_HOME", raising=False)
-    find = user_dirs._xdg_place if request.param == "xdg" else user_dirs._native_place
-    monkeypatch.setattr(user_dirs, "_place", find)
-    monkeypatch.setattr("pwd.getpwuid", {}.__getitem__)
-    for variable in ("HOME", "P2P_STATE_DIR", "P2P_HASH_CACHE", "P2P_TRACKERS"):
+    for variable in ("P2P_STATE_DIR", "P2P_HASH_CACHE", "P2P_TRACKERS"):
         monkeypatch.delenv(variable, raising=False)
     monkeypatch.chdir(tmp_path)
     yield
