@@ -77,12 +77,15 @@ if TYPE_CHECKING:
 
 else:
 
-    @late_members("tracker_raft", MEMBERS)
     class OtherCalls:
         tickets = None
 
 
-def load_all() -> None:
+with_other_calls: Final = late_members("tracker_raft", MEMBERS)
+"""The decorator that gives the client these methods."""
+
+
+def load_all(client_class: type) -> None:
     """Load the methods now, for a service that may run while the library is upgraded."""
     for name in " ".join(MEMBERS.values()).split():
-        getattr(OtherCalls, name)
+        getattr(client_class, name)

@@ -44,7 +44,7 @@ from tracker_raft.client.calls.pages import name_cursor, pages
 from tracker_raft.client.calls.swarm import SwarmCalls
 from tracker_raft.client.calls.watch import Watch, Watches
 from tracker_raft.client.decoding import Files, read_key, read_reply
-from tracker_raft.client.other_calls import OtherCalls
+from tracker_raft.client.other_calls import OtherCalls, with_other_calls
 from tracker_raft.client.page_results import Page
 from tracker_raft.client.references import Reference, check_prefix, colon_hint, reference_of
 from tracker_raft.client.transport.call import Reply
@@ -148,7 +148,9 @@ class _Signer:
         if "_signer" not in vars(client):
             with LATE_IMPORT:
                 from tracker_raft.fleet.client.push_signer import PushSigner
-            vars(client).setdefault("_signer", PushSigner(client.identity, client.call))
+            # A program may replace ``call`` for a while, so it is looked up each time.
+            signer = PushSigner(client.identity, lambda *given, **more: client.call(*given, **more))
+            vars(client).setdefault("_signer", signer)
         return vars(client)["_signer"]
 
 
@@ -176,6 +178,7 @@ class _Signer:
     "assignments report_agent report_turn report_running "
     "held_copies report_copies report_failures release_copies",
 )
+@with_other_calls
 @checked_methods
 class TrackerClient(SwarmCalls, OtherCalls):
     """A client of a tracker cluster. It fails over to any live tracker.

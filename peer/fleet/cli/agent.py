@@ -337,8 +337,9 @@ def _run(
     from peer.fleet.store import ContentStore
     from peer.gateways.host import HostAgent
     from tracker_raft.client.other_calls import load_all
+    from tracker_raft.client.tracker_client import TrackerClient
 
-    load_all()  # the files may be those of another release by the time of the first rollout
+    load_all(TrackerClient)  # by the first rollout, the files may be those of another release
 
     meant = cluster_meant(trackers)  # before anything is created
     mirror, gateway = mirror_meant(hf, hf_names), s3_meant(s3, s3_names)

@@ -21,6 +21,7 @@ from tracker_raft.errors import LocalError
 
 FORK_WAIT_S: Final = 30.0
 """The longest that a fork waits for imports, which may be stuck on a network volume."""
+_PACKAGES: Final = "peer", "tracker_raft"
 
 
 class NotLoaded(LocalError, OSError):
@@ -48,6 +49,11 @@ class _LateImports:
             failure = NotLoaded(f"cannot load a part of this library: {error}")
             failure.errno, failure.strerror = error.errno, error.strerror
             raise failure from error
+        if isinstance(error, ImportError) and (error.name or "").partition(".")[0] in _PACKAGES:
+            raise NotLoaded(
+                f"cannot load a part of this library: {error}. Its files were removed, replaced or "
+                f"made unreadable after this program had started; restart the program"
+            ) from error
 
     def before_fork(self) -> None:
         """Wait for the blocks of other threads, and let none begin until the fork is done."""

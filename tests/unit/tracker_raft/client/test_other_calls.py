@@ -7,6 +7,7 @@ from unittest import mock
 
 import pytest
 
+from tracker_raft import TrackerClient
 from tracker_raft.client.other_calls import MEMBERS
 from tracker_raft.errors import BadArgument, LocalError
 from tracker_raft.support import late_members
@@ -39,6 +40,8 @@ def test_the_table_has_each_member_of_its_classes_once():
         assert set(listed.split()) == {one for one in members if one[:2] != "__"} - {"tickets"}
     names = " ".join(MEMBERS.values()).split()
     assert len(names) == len(set(names))
+    assert set(names) <= vars(TrackerClient).keys(), "a tracer that reads vars() would miss them"
+    assert not [name for name in names if f"def {name}(" in inspect.getsource(TrackerClient)]
 
 
 def test_the_first_call_checks_its_arguments(client_class):

@@ -35,6 +35,19 @@ def test_a_file_that_cannot_be_opened_gives_an_error_of_this_project():
     assert str(pickle.loads(pickle.dumps(raised.value))) == str(raised.value)  # noqa: S301
 
 
+@pytest.mark.parametrize(
+    "statement", ["import peer.removed", "from tracker_raft.errors import OfAnotherRelease"]
+)
+def test_files_that_have_changed_under_a_program_give_an_error_of_this_project(statement):
+    with pytest.raises(LocalError, match="restart the program"), LATE_IMPORT:
+        exec(statement)
+
+
+def test_an_extra_that_is_not_installed_stays_an_import_error():
+    with pytest.raises(ModuleNotFoundError), LATE_IMPORT:
+        __import__("an_extra_that_is_not_installed")
+
+
 def test_a_server_may_call_only_the_hook_of_the_child():
     imports = _LateImports()
     with imports:
