@@ -100,8 +100,10 @@ class Fetcher:
         fetched = self._moving_on(request, found, attempt)
         if fetched.missing and not request.follows:
             with LATE_IMPORT:
-                from peer.fetching.live_versions import UPDATE_LATER, not_served
-            raise not_served(fetched, UPDATE_LATER)
+                from peer.fetching.live_versions import not_served, update_remedy
+                from peer.fetching.moving_on import passed_over
+            newer = passed_over(self.sources.trackers, request, found)
+            raise not_served(fetched, update_remedy(newer))
         return fetched
 
     def _moving_on(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import shlex
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -24,7 +25,6 @@ NAMED_MAX: Final = 10
 EARLIER_MAX: Final = 10
 """How many earlier versions an error looks at."""
 ASK_S: Final = 1.0
-UPDATE_LATER: Final = ". To get the rest, repeat the fetch later with --update (update=True)"
 
 
 def live_for(request: FetchRequest, timeout_s: float) -> Live | None:
@@ -55,6 +55,16 @@ def not_served(fetched: Fetched, remedy: str = "") -> NoSource:
     )
     error.missing = fetched.missing
     return error
+
+
+def update_remedy(newer: FileRecord | None) -> str:
+    """Return how to complete a copy. ``newer`` is a version that the same fetch never reaches."""
+    if newer is None:
+        return ". To get the rest, repeat the fetch later with --update (update=True)"
+    return (
+        f". There is a newer version: {newer.versioned}. To get that instead, fetch "
+        f"{shlex.quote(newer.name)} to the same place with --update (update=True)"
+    )
 
 
 def name_earlier_version(error: NoSource, trackers: Trackers, record: FileRecord) -> None:

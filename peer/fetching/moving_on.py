@@ -42,6 +42,7 @@ from tracker_raft.protocol.commands import (
 )
 from tracker_raft.support.lateness import PATIENCE_MAX_S, PATIENCE_S
 from tracker_raft.support.system import real_time as time
+from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 T = TypeVar("T")
 
@@ -139,9 +140,19 @@ def moving_on(
     except NoSource as error:
         if (newest := _newer(trackers, request, found.record)) is None:
             raise
-        explained = NoSource(f"{error.message}. There is a newer version: {newest.versioned}")
+        message = error.message
+        if not _can_move(request, found):
+            with LATE_IMPORT:
+                from peer.transfer.download.missing_files import FETCH_AGAIN
+            message = message.replace(FETCH_AGAIN, "Fetch the newer version instead")
+        explained = NoSource(f"{message}. There is a newer version: {newest.versioned}")
         explained.timed_out = error.timed_out
         raise explained from error
+
+
+def passed_over(trackers: Trackers, request: FetchRequest, found: Resolved) -> FileRecord | None:
+    """Return the version that has replaced ``found``, if ``request`` cannot move on to it."""
+    return None if _can_move(request, found) else _newer(trackers, request, found.record)
 
 
 def _is_fixed(reference: str) -> bool:

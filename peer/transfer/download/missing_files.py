@@ -10,6 +10,7 @@ from peer.content.manifest import Kind, Manifest
 from peer.content.ranges import Ranges
 
 NAMED_MAX: Final = 3
+FETCH_AGAIN: Final = "Fetch again once they are shared"
 
 
 def named(manifest: Manifest, pieces: Ranges) -> str:
@@ -25,7 +26,7 @@ def named(manifest: Manifest, pieces: Ranges) -> str:
 def remedy(manifest: Manifest) -> str:
     """Return what to do about pieces that no peer has, as two sentences."""
     other = ", or leave those files out with --exclude" if manifest.kind is Kind.TREE else ""
-    return f"Their sharer has edited them, or has left. Fetch again once they are shared{other}"
+    return f"Their sharer has edited them, or has left. {FETCH_AGAIN}{other}"
 
 
 def _files(manifest: Manifest, pieces: Ranges) -> Iterator[int]:

@@ -19,6 +19,15 @@ from tracker_raft.protocol.commands import FileRecord
 
 SENT_MAX: Final = 32
 """How many writes of unknown outcome a record holds."""
+RESTART: Final = (
+    f"A change of {IGNORE_FILE} needs no restart; a restart with other options needs --replace"
+)
+
+
+def with_restart(warning: str) -> str:
+    """Complete a running share's warning, if it advises an option that makes another share."""
+    advises = "--exclude" in warning or "--follow-links" in warning
+    return f"{warning}. {RESTART}" if advises else warning
 
 
 class Terms(NamedTuple):

@@ -39,6 +39,7 @@ from peer.transfer.watching.settling import (
     entries_of,
     if_restless,
 )
+from peer.transfer.watching.succession import RESTART, with_restart
 from peer.transfer.watching.tree import Tree
 from peer.transfer.watching.versions import Versions
 from tracker_raft.errors import BadRequest, Forbidden, LocalError, NotFound, P2PError
@@ -177,7 +178,7 @@ class Watcher:
         if not has_files:
             self._require_not_emptied(listing.top)
         self._settling = Settling(listing.top, listing.kind, has_files=has_files)
-        self._mistakes = set(listing.warnings)
+        self._note_first_mistakes(listing)
         self._top, began_ns = listing.top, time.time_ns()
         try:
             scanned = scan.hashed(listing, rehash, progress)
@@ -383,13 +384,19 @@ class Watcher:
         self._recover()
         return math.inf
 
+    def _note_first_mistakes(self, listing: Listing) -> None:
+        """The listing has warned of these, and advises other options."""
+        self._mistakes = set(listing.warnings)
+        if self._mistakes:
+            _log.warning("%s", RESTART)
+
     def _warn_of_mistakes(self, part: Listing) -> None:
         found = self._tree.found
         part.suspects = found.suspects
         for mistake in warnings_of(part, found.selection or Selection()):
             if mistake not in self._mistakes:
                 self._mistakes.add(mistake)
-                _log.warning("%s", mistake)
+                _log.warning("%s", with_restart(mistake))
 
     def _serve(self, after: bytes | None) -> ChangingFiles:
         return self._versions.serve(self._hashes.scanned, self._top, self._tree.found.rules, after)
@@ -420,7 +427,7 @@ class Watcher:
         kind = text if error is None else type(error).__name__
         if text and kind != self._warning and self.is_running:
             self._warning = kind
-            _log.warning("%s", text)
+            _log.warning("%s", with_restart(text))
 
     def _call(self, callback: Callable[[Any], object] | None, value: object) -> None:
         try:

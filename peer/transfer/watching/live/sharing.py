@@ -29,6 +29,7 @@ from peer.transfer.watching.live.waiting import Order, Waiting
 from peer.transfer.watching.own_name import NotWatchable
 from peer.transfer.watching.records import Recorder
 from peer.transfer.watching.settling import Changes, Settling, any_file
+from peer.transfer.watching.succession import with_restart
 from peer.transfer.watching.tree import Tree
 from peer.transfer.watching.watcher import Watcher
 from tracker_raft.errors import LocalError, NotFound, P2PError, TooLarge
@@ -79,7 +80,8 @@ class LiveWatcher(Watcher):
     ) -> ChangingFiles:
         errors: dict[str, P2PError] = {}
         listing = list_path(path, follow_links, selection, errors)
-        self._top, self._mistakes = listing.top, set(listing.warnings)
+        self._top = listing.top
+        self._note_first_mistakes(listing)
         self._tree = tree = Tree(listing, self._events, is_live=True)
         if not (tree.has_files or errors):
             self._require_not_emptied(self._top)
@@ -339,4 +341,4 @@ class LiveWatcher(Watcher):
 
     def _tell(self, warnings: Iterable[str]) -> None:
         for warning in warnings:
-            _log.warning("%s", warning)
+            _log.warning("%s", with_restart(warning))

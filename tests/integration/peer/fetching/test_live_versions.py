@@ -200,6 +200,16 @@ def test_the_error_names_the_version_that_a_follower_still_serves(lab):
             lab.peer().fetch(NAME, lab.copy, stall_timeout_s=0.1)
 
 
+def test_the_error_of_an_old_numbered_version_names_the_fetch_that_works(lab):
+    lab.publish(WORK, withheld=["config"])
+    lab.publish(second := WORK | {"config": "two"})
+    with pytest.raises(NoSource, match="newer version: lab@v2") as caught:
+        lab.bob.fetch(f"{NAME}@v1", lab.copy, stall_timeout_s=1)
+    assert "repeat the fetch" not in str(caught.value) and "Fetch again" not in str(caught.value)
+    lab.update()
+    assert described(lab.copy) == second
+
+
 def test_an_update_makes_the_copy_equal(lab):
     lab.publish(WORK)
     lab.update()

@@ -63,8 +63,8 @@ class HostsFor:
             ),
             (
                 lambda one: self._holders.get(one.peer) is None,
-                "an agent before release 0.3.0",
-                "upgrade it",
+                "an agent that has not reported its copies yet",
+                "try again shortly; upgrade it if it runs a release before 0.3.0",
             ),
             (
                 # A holder of the base needs room only for the new files, and checks that itself.

@@ -199,7 +199,22 @@ def test_it_leaves_out_its_own_output_and_warns_of_later_mistakes(ann, docs, cap
     (docs / ".git").mkdir()
     save(docs / ".git/HEAD", "ref")
     wait_until(lambda: files(ann) == {"sub/report", ".git/HEAD"}, "the new version")
-    assert "docs/.git is" in caplog.text
+    assert "docs/.git is" in caplog.text and "other options needs --replace" in caplog.text
+
+
+@pytest.mark.parametrize("mode", ["watch", "live"])
+def test_the_warning_about_a_symlink_names_cures_that_work(ann, docs, caplog, mode):
+    shared = ann.share(docs, **{mode: True})
+    (outside := docs.with_name("outside")).write_text("outside")
+    (docs / "link").symlink_to(outside)
+    cures = ".p2pignore needs no restart; a restart with other options needs --replace"
+    wait_until(lambda: cures in caplog.text, "the warning")
+    save(docs / ".p2pignore", "link\n")
+    wait_until(lambda: files(ann) == {"sub/report", ".p2pignore"}, "the exclusion")
+    shared.close()
+    (docs / ".p2pignore").unlink()
+    ann.share(docs, follow_links=True, replace=True, **{mode: True})
+    wait_until(lambda: "link" in files(ann), "the target of the symlink")
 
 
 def test_an_idle_share_notices_anothers_version(ann, docs, monkeypatch, caplog):

@@ -193,6 +193,12 @@ def test_what_is_known_beforehand_is_refused(site, more, error, words):
     assert site.query(ops.NextVersions(("m",)))["next"][0][0] == 2
 
 
+def test_an_agent_that_has_not_registered_is_not_called_old(site):
+    site.do(ops.ReportAgent("late", "late"))
+    with pytest.raises(TooFewHosts, match=r"late: .* not reported its copies yet .try again"):
+        site.query(ops.CheckPush("m", copies=2))
+
+
 def test_a_draining_host_does_not_count(site):
     site.do(ops.Drain("a"))
     with pytest.raises(TooFewHosts, match="a: draining"):
