@@ -187,10 +187,17 @@ class PeerPool:
     def _establish(
         self, loan: PeerLoan, target: Target, allowed: AddressCheck, opening: Opening
     ) -> PeerConnection:
-        """Dial unless the peer has connected, and exchange hellos."""
-        begun_s = time.monotonic()
+        """Dial unless the peer has connected, and exchange hellos.
+
+        The wait for the connection does not count as a delay. A kernel accepts at once, however
+        busy its peer is, so a long wait shows a lost packet or a machine that was off.
+        """
         try:
+            is_dialled = loan.connection is None
             connection = loan.connection or self._dial(loan, target, allowed)
+            begun_s = time.monotonic()
+            if is_dialled:
+                self._identify(connection, target)
             is_identified = connection.principal is not None and not connection.was_invited
             connection.greet(target.own, opening(connection) if is_identified else b"")
         except (NotDialled, AddressInUse):
@@ -222,13 +229,15 @@ class PeerPool:
             loan.connection, loan.is_accepted = connection, True
             if self._scope.cancel.is_set() and loan.is_abandoned:
                 connection.abort()
+        return connection
+
+    def _identify(self, connection: PeerConnection, target: Target) -> None:
         connection.allow(self.budget.grace_s(time.monotonic()))
         if self._tls is not None:
             other = connection.identify(self._tls)
             if not target.peer.endswith(other.peer_suffix):
                 # Whatever it does would be held against the peer whose name it uses.
                 raise Lost(f"is not there: the address belongs to {other}")
-        return connection
 
     @contextmanager
     def _deciding(self) -> Iterator[None]:

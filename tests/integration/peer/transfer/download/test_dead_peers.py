@@ -9,15 +9,20 @@ import time
 from collections.abc import Iterator
 from contextlib import ExitStack, closing
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from peer_world import PIECE, QUICK, World, no_source, world_in
 from waiting import LIMIT_S
 
 from peer.limits import DEFAULT_TUNING, PeerLimits
+from peer.tasks import Cancel
+from peer.transfer.download import pool as pooling
 from peer.transfer.download.pool import PeerPool
+from peer.transfer.protocol.connection import PeerConnection, allow_all
 from peer.transfer.swarm import budget
 from peer.transfer.swarm.known_peers import SILENT_TIMES, KnownPeers
+from peer.transfer.swarm.lending import Loan
 from peer.transfer.swarm.peer_selection import AnsweringFirst, Candidate, UcbSelection
 from peer.transfer.upload.seeder import Seeder
 from tracker_raft.errors import Busy
@@ -115,6 +120,28 @@ def test_a_busy_peer_is_not_absent(
     pool.missed(records[0], time.monotonic(), time.monotonic())
     world.fetch(content, pool=pool)
     assert seen[0] and not any(seen[1:])
+
+
+@pytest.mark.parametrize(("slow_step", "delay_s"), [("connect", 0.0), ("greet", 1.0)])
+def test_only_the_time_after_a_machine_has_accepted_is_a_delay(
+    world: World, pool: PeerPool, monkeypatch: pytest.MonkeyPatch, slow_step: str, delay_s: float
+) -> None:
+    """Broken if the repeated dial of a returning host lengthens the wait for the next dead one."""
+    clock, step, delays = [0.0], getattr(PeerConnection, slow_step), list[float]()
+
+    def slowly(*arguments, **options):
+        clock[0] += 1.0
+        return step(*arguments, **options)
+
+    world.seed(world.random_file(1))
+    target = pooling.Target("me", "seeder", str(world.seeders["seeder"].address))
+    loan = Loan("download", target)
+    monkeypatch.setattr(PeerConnection, slow_step, slowly)
+    monkeypatch.setattr(pooling, "time", SimpleNamespace(monotonic=lambda: clock[0]))
+    monkeypatch.setattr(pool.budget, "delayed", lambda seconds, _: delays.append(seconds))
+    pool.borrow(loan, allow_all, Cancel(), lambda: None)
+    pool.give_back(loan, is_clean=False)
+    assert delays == [delay_s]
 
 
 def test_a_download_whose_peers_answer_does_not_load_the_memory(
