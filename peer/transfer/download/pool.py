@@ -190,7 +190,8 @@ class PeerPool:
         """Dial unless the peer has connected, and exchange hellos.
 
         The wait for the connection does not count as a delay. A kernel accepts at once, however
-        busy its peer is, so a long wait shows a lost packet or a machine that was off.
+        busy its peer is, so a long wait shows a lost packet or a machine that was off. Nor does a
+        handshake count that outlasts its download, which has not needed that peer.
         """
         try:
             is_dialled = loan.connection is None
@@ -212,7 +213,8 @@ class PeerPool:
         self.forget_absence(target.peer)
         with self._deciding():
             now_s = time.monotonic()
-            self.budget.delayed(now_s - begun_s, now_s)
+            if not loan.is_abandoned:
+                self.budget.delayed(now_s - begun_s, now_s)
             self._lender.lent(loan, connection, now_s)
         return connection
 

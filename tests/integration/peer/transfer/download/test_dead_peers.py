@@ -122,15 +122,25 @@ def test_a_busy_peer_is_not_absent(
     assert seen[0] and not any(seen[1:])
 
 
-@pytest.mark.parametrize(("slow_step", "delay_s"), [("connect", 0.0), ("greet", 1.0)])
-def test_only_the_time_after_a_machine_has_accepted_is_a_delay(
-    world: World, pool: PeerPool, monkeypatch: pytest.MonkeyPatch, slow_step: str, delay_s: float
+@pytest.mark.parametrize(
+    ("slow_step", "has_ended", "delay_s"),
+    [("connect", False, 0.0), ("greet", False, 1.0), ("greet", True, 0.0)],
+)
+def test_only_a_handshake_that_a_download_waits_for_is_a_delay(
+    world: World,
+    pool: PeerPool,
+    monkeypatch: pytest.MonkeyPatch,
+    slow_step: str,
+    has_ended: bool,
+    delay_s: float,
 ) -> None:
-    """Broken if the repeated dial of a returning host lengthens the wait for the next dead one."""
+    """Broken if the late answer of a returning host lengthens the wait for the next dead one."""
     clock, step, delays = [0.0], getattr(PeerConnection, slow_step), list[float]()
 
     def slowly(*arguments, **options):
         clock[0] += 1.0
+        if has_ended:
+            pool.abandon(loan)
         return step(*arguments, **options)
 
     world.seed(world.random_file(1))
@@ -141,7 +151,7 @@ def test_only_the_time_after_a_machine_has_accepted_is_a_delay(
     monkeypatch.setattr(pool.budget, "delayed", lambda seconds, _: delays.append(seconds))
     pool.borrow(loan, allow_all, Cancel(), lambda: None)
     pool.give_back(loan, is_clean=False)
-    assert delays == [delay_s]
+    assert sum(delays) == delay_s
 
 
 def test_a_download_whose_peers_answer_does_not_load_the_memory(
