@@ -61,8 +61,13 @@ def test_a_message_that_no_part_handles_costs_the_link(case: Case, kind: object)
 
 
 HEARTBEAT = {
-    **{"type": "append_entries", "term": 2, "commit_index": 2, "entries": ()},
-    **{"prevLogIdx": 3, "prevLogTerm": 2, "flight": 0},
+    "type": "append_entries",
+    "term": 2,
+    "commit_index": 2,
+    "entries": (),
+    "prevLogIdx": 3,
+    "prevLogTerm": 2,
+    "flight": 0,
 }
 
 
