@@ -67,6 +67,9 @@ class Tracker:
     def take_requested_step(self):
         pass
 
+    def members_index(self):
+        return 0
+
     def time_ms(self):
         return round(self.now_s * 1000)
 
