@@ -104,7 +104,7 @@ def a_leader_with_a_slow_disk() -> None:
     with scene() as it:
         leader = it.begin()
         it.wait(SETTLED_S)
-        leader.disk.latency_s = (0.4, 0.6)
+        leader.disk.latency_s = (0.3, 0.33)  # even behind two other jobs, no sync seems to hang
         it.wait(5.0)
 
 

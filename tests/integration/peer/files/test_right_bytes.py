@@ -233,7 +233,7 @@ def test_a_stale_hash_cache_gives_no_wrong_bytes(peer, trackers, tmp_path, monke
     rot(path)
     with pytest.raises(LocalError, match="exists"):
         peer.fetch("cached", path)
-    with Peer(client=trackers) as seeder:
+    with Peer(client=trackers, watch_s=3600) as seeder:  # a look would withdraw the file first
         assert seeder.share(path).content == content, "the cache is deceived"
         with no_source("sent wrong bytes for"):
             peer.fetch("cached", tmp_path / "copy", stall_timeout_s=0.2)
