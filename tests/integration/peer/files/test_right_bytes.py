@@ -223,7 +223,8 @@ def test_a_neighbour_with_a_rotten_partial_passes_nothing_on(peer, trackers, tmp
 def test_a_stale_hash_cache_gives_no_wrong_bytes(peer, trackers, tmp_path, monkeypatch):
     monkeypatch.setenv(hash_cache.ENVIRONMENT, str(tmp_path / "cache"))
     monkeypatch.setattr(scan, "CONTENT_BYTES_MIN", 0)
-    monkeypatch.setattr("peer.files.listing.stamps_of", lambda status: hash_cache.stamps_of(first))
+    for module in ("listing", "scanned"):
+        monkeypatch.setattr(f"peer.files.{module}.stamps_of", lambda _: hash_cache.stamps_of(first))
     monkeypatch.setattr(hash_cache, "is_settled", lambda *_: True)
     path = tmp_path / "cached"
     path.write_bytes(LARGE[::-1])
@@ -233,7 +234,7 @@ def test_a_stale_hash_cache_gives_no_wrong_bytes(peer, trackers, tmp_path, monke
     rot(path)
     with pytest.raises(LocalError, match="exists"):
         peer.fetch("cached", path)
-    with Peer(client=trackers, watch_s=3600) as seeder:  # a look would withdraw the file first
+    with Peer(client=trackers) as seeder:
         assert seeder.share(path).content == content, "the cache is deceived"
         with no_source("sent wrong bytes for"):
             peer.fetch("cached", tmp_path / "copy", stall_timeout_s=0.2)
