@@ -752,7 +752,7 @@ RECORD: dict[str, dict[str, Defect]] = {
                 without.SENT_AGAIN_FOR_EACH_ANSWER,
                 f"{RAFT}engine/test_engine.py::"
                 "test_an_acknowledgement_does_not_send_what_is_in_flight_again",
-                r"assert \[\[\], \[\(b'",
+                r"assert \[(\[\], )?\[\(b'",
             ),
         ),
         "deaf-after-start": Defect(
