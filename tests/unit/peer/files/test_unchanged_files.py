@@ -5,7 +5,9 @@ import math
 import os
 import random
 import shutil
+import sys
 import threading
+import time
 from functools import partial
 from pathlib import Path
 
@@ -87,6 +89,13 @@ def look_after_each_call(monkeypatch, look):
     monkeypatch.setattr(syscalls, "rename_with_flags", partial(looking, syscalls.rename_with_flags))
 
 
+def wait_for_the_next_tick():
+    """A fetch records no stamps from the present tick of the files' clock."""
+    now_ns = time.time_ns()
+    while sys.platform == "linux" and stamps.file_clock_after(now_ns) <= now_ns:
+        pass
+
+
 def refuse(number):
     def call(*_, **__):
         raise OSError(number, os.strerror(number))
@@ -160,10 +169,12 @@ def test_a_hard_link_to_a_store_is_copied_and_keeps_its_date(dest, tmp_path):
 def test_a_backup_of_hard_links_makes_no_update_copy(dest, tmp_path, monkeypatch, reliable):
     monkeypatch.setattr(stamps, "RELIABLE", reliable)
     entries = OLD
+    wait_for_the_next_tick()
     dest.get(entries)
     for number, edit in enumerate(["two far apart", "a new file", "two in a directory"]):
         before, backup = inodes(dest.place)["large"], tmp_path / f"backup{number}"
         shutil.copytree(dest.place, backup, symlinks=True, copy_function=os.link)
+        wait_for_the_next_tick()
         dest.get(new := edited(entries, EDITS[edit]))
         assert (described(backup), described(dest.place)) == (entries, new)
         assert inodes(dest.place)["large"] == before
@@ -194,6 +205,7 @@ def test_an_update_needs_room_only_for_the_changed_files(tmp_path, follows, monk
 
 
 def test_no_file_that_stays_is_read_also_after_it_was_linked(dest, reads):
+    wait_for_the_next_tick()
     dest.get(OLD)  # on older kernels, stamps count only once the files are synced
     entries = OLD
     for edit in ("two far apart", "one file", "two in a directory", "a new file"):
