@@ -36,7 +36,7 @@ SOURCES = {
         ("tests/unit/peer/fleet/agent/test_plan.py", {"test_plan"}),
         ("tests/unit/peer/fleet/agent/test_deleted.py", set()),
         ("tests/conftest.py", {"test_room", "test_plan", "test_node"}),
-        ("docs/agent.md", {"test_docs"}),
+        ("docs/fleet/agent.md", {"test_docs"}),
         ("LICENSE", set()),
     ],
 )

@@ -1,4 +1,4 @@
-# docs/kubernetes.md is the guide. Objects have fixed names, so a namespace holds one release.
+# docs/fleet/kubernetes.md is the guide. Objects have fixed names, so a namespace holds one release.
 # Releases that share nodes each need their own agents.hostPath.
 
 # For a parent chart's "condition: p2p-cluster.enabled".
@@ -185,7 +185,7 @@ gateways:
   # A NetworkPolicy admits pods of the release's namespace and of these. Not every network enforces it.
   namespaces: []
   # The mirror of container images, at 127.0.0.1:7183 on each node. It has no Service, and refuses
-  # pods and other nodes. Point containerd at it as docs/images.md says.
+  # pods and other nodes. Point containerd at it as docs/fleet/images.md says.
   oci:
     enabled: false
     # The port on the node. A second release on the same nodes needs another.

@@ -1,4 +1,4 @@
-# An agent on each node. docs/kubernetes.md explains it. On the node:
+# An agent on each node. docs/fleet/kubernetes.md explains it. On the node:
 #   /var/lib/p2p-cluster/data/paths   what is placed there; other pods mount this, and nothing else
 #   /var/lib/p2p-cluster/data/store   the store
 #   /var/lib/p2p-cluster/home         the node's private key

@@ -1,4 +1,4 @@
-# Three trackers, each on a node of its own. docs/kubernetes.md explains it.
+# Three trackers, each on a node of its own. docs/fleet/kubernetes.md explains it.
 apiVersion: v1
 kind: Service
 metadata:

@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""The model server of docs/serving.md. POST reloads the file that the first argument names, and
-GET answers with its text. The text "nan" stands for weights that load but do not work. A second
+"""The model server of docs/fleet/serving.md. POST reloads the file that the first argument names,
+and GET answers with its text. The text "nan" stands for weights that load but do not work. A second
 argument is the address to listen on, instead of loopback."""
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """Reads files at a URL, together with other peers, so that each byte leaves the origin once.
 
 A name can be bound to an origin before anybody has fetched it
-(:mod:`tracker_raft.origins.protocol.operations`, ``docs/origins.md``). Whoever fetches it then
-takes part in reading it.
+(:mod:`tracker_raft.origins.protocol.operations`, ``docs/fleet/origins.md``). Whoever fetches it
+then takes part in reading it.
 
 * :mod:`fetching`: one fetch of a bound name, from the description to the manifest. Read it first.
   :mod:`given`: an origin that the caller brings, as the mirror of the Hub does.

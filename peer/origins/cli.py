@@ -180,4 +180,5 @@ def publish(
         )
     )
     if sha256 is None and not is_artifact:
-        echo("without --sha256, machines trust each other's reads (docs/origins.md)", err=True)
+        text = "without --sha256, machines trust each other's reads (docs/fleet/origins.md)"
+        echo(text, err=True)

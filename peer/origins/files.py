@@ -43,7 +43,7 @@ CORRECT_URL = "Publish the name again with the right URL"
 PUSH_INSTEAD = "Download the files and push them instead"
 """The advice in the error for an origin that cannot be read as it is."""
 WITH_HASH = "If the URL redirects to changing addresses, publish it with --sha256"
-WITH_ACCESS = "A machine with access can read it for the others (docs/origins.md)"
+WITH_ACCESS = "A machine with access can read it for the others (docs/fleet/origins.md)"
 
 _QUERY = re.compile(r"(?<=[^\s?])\?[^\s'\"<>]+")
 

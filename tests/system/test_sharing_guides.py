@@ -35,6 +35,6 @@ def test_the_guide_to_sharing_runs(own_machine, monkeypatch):
 
 
 def test_the_manual_names_each_file_of_editors_and_desktops_that_is_left_out():
-    text = (DOCS / "reference/shares.md").read_text(encoding="utf-8").replace("\\r", "\r")
+    text = (DOCS / "shares.md").read_text(encoding="utf-8").replace("\\r", "\r")
     left_out = *EDITORS_FILES, *DESKTOPS_FILES, *DESKTOPS_DIRECTORIES
     assert [one for one in left_out if f"`{one}`" not in text] == []

@@ -33,7 +33,7 @@
 {{- end }}
 
 {{- define "p2p.howToMove" -}}
-Keep agents.hostPath, or move it: stop the pods that read placed names, delete each claim {{ include "p2p.claimName" . }} and its volume, delete the DaemonSet p2p-agent, and upgrade. See 'Move the directory' in docs/kubernetes.md
+Keep agents.hostPath, or move it: stop the pods that read placed names, delete each claim {{ include "p2p.claimName" . }} and its volume, delete the DaemonSet p2p-agent, and upgrade. See 'Move the directory' in docs/fleet/kubernetes.md
 {{- end }}
 
 {{/* What a DaemonSet of agents takes on its nodes, as JSON with "path" and "port". */}}

@@ -1,4 +1,4 @@
-# The chart's values for docs/kubernetes.md.
+# The chart's values for docs/fleet/kubernetes.md.
 claimNamespaces: [models]
 publisher: {enabled: true}
 agents:

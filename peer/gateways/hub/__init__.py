@@ -1,7 +1,7 @@
 """A mirror of the Hugging Face Hub in the agent: ``HF_ENDPOINT`` for unchanged programs.
 
 Each agent asks the Hub itself what a revision has, with the caller's token. Only bytes come from
-other agents, and the Hub's hashes decide about them (``docs/huggingface.md``).
+other agents, and the Hub's hashes decide about them (``docs/fleet/huggingface.md``).
 :mod:`peer.gateways.pull_through` fetches and streams the files.
 
 * :mod:`mirror`: the port and its parts; :mod:`api`: answers requests. Read these first.

@@ -1,4 +1,4 @@
-"""The installation of docs/kubernetes.md on a real cluster, as its operator sees it."""
+"""The installation of docs/fleet/kubernetes.md on a real cluster, as its operator sees it."""
 
 import json
 import re
@@ -30,7 +30,7 @@ class Installation:
         self.cluster = cluster
 
     def guide(self, heading):
-        return blocks_of(self.cluster.clone / "docs/kubernetes.md", heading)
+        return blocks_of(self.cluster.clone / "docs/fleet/kubernetes.md", heading)
 
     def paste(self, heading):
         return self.cluster.shell("".join(self.guide(heading))).stdout

@@ -1,11 +1,11 @@
-"""The settings that docs/images.md prints for Docker Hub, turned to a registry of a test."""
+"""The settings that docs/fleet/images.md prints for Docker Hub, turned to a registry of a test."""
 
 from __future__ import annotations
 
 import re
 from pathlib import Path
 
-PAGE = Path(__file__).resolve().parents[3] / "docs" / "images.md"
+PAGE = Path(__file__).resolve().parents[3] / "docs/fleet/images.md"
 
 
 def _first_block(heading: str) -> str:

@@ -1,4 +1,4 @@
-"""docs/fleet.md with its middle chapter, docs/serving.md, on nine machines, typed line by line.
+"""docs/fleet/setup.md, with docs/fleet/serving.md in its middle, on nine machines, typed line by line.
 
 No line is repeated or waited for.
 """
@@ -189,7 +189,7 @@ class Effects:
 
     def release_from_a_script(self) -> None:
         self._servers_answer("five")
-        release = sections("serving.md")["Release from a script"][-1].command
+        release = sections("fleet/serving.md")["Release from a script"][-1].command
         for spoil in ("mv weights aside", "mv aside weights && echo nan > weights/model.bin"):
             self._reader.type("ann", f"{spoil} && ! {{ {release}; }}")
             self._rolled_out(5, set(SERVERS))
@@ -236,9 +236,9 @@ def secret_of(join_line: str) -> str:
 def test_the_guide_as_written(installed: Path, tmp_path: Path) -> None:
     """Broken: a line of the guide fails, races with the one before, prints something else, or does
     not have its effect."""
-    fleet = list(sections("fleet.md").items())
+    fleet = list(sections("fleet/setup.md").items())
     upkeep = [heading for heading, _ in fleet].index("Remove a host")
-    guide = dict([*fleet[:upkeep], *sections("serving.md").items(), *fleet[upkeep:]])
+    guide = dict([*fleet[:upkeep], *sections("fleet/serving.md").items(), *fleet[upkeep:]])
     # The fixture has typed these.
     guide["Install"] = [step for step in guide["Install"] if step.prompt != "all"]
     with machines_of(tuple(ADDRESSES), tmp_path, installed) as machines:

@@ -1,6 +1,6 @@
 """Real containerd, skopeo and podman pull from docker-registry through the mirror.
 
-They use the settings of docs/images.md, on hosts in network namespaces without a route out.
+They use the settings of docs/fleet/images.md, on hosts in network namespaces without a route out.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Operations on origins: a name can be bound to a URL before anybody has fetched it. Pure.
 
 Peers then read the files there together, each byte once. The trackers say who reads which *part*,
-and distribute the hashes of the pieces that were read (``docs/origins.md``).
+and distribute the hashes of the pieces that were read (``docs/fleet/origins.md``).
 
 * A part is a row of consecutive pieces. Parts are numbered from 1. Part 0 is the *description*: who
   claims it lists the files at the origin.
@@ -87,7 +87,7 @@ def check_new_url(value: object) -> str:
     if (at and not is_container and not is_bucket) or _SECRETS.search(url):
         raise BadRequest(
             "the url has credentials in it, which all who see the name could read; nothing was "
-            "done. Leave them out: each machine uses its own (docs/origins.md)"
+            "done. Leave them out: each machine uses its own (docs/fleet/origins.md)"
         )
     if scheme == "oci+http":
         raise BadRequest("write oci:// here; oci+http:// belongs in the setting 'origins'")

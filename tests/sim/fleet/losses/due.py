@@ -1,4 +1,4 @@
-"""When a push must succeed, and what its references then hold, from docs/reference/data-sets.md.
+"""When a push must succeed, and what its references then hold: docs/fleet/reference/data-sets.md.
 
 A reference is ``NAME`` or ``NAME@TAG``. Files are a dict from path to bytes.
 """

@@ -1,7 +1,7 @@
 """Repeats one release command for many nights, among faults, and never calls an operator.
 
-The stores have the room that docs/retention.md asks for. :mod:`oracle` says what must stay, which
-runs must succeed, and which space must be free again.
+The stores have the room that docs/fleet/retention.md asks for. :mod:`oracle` says what must stay,
+which runs must succeed, and which space must be free again.
 """
 
 import tempfile

@@ -1,4 +1,4 @@
-"""What must not be lost, and what must go on, written from docs/reference/deletion.md.
+"""What must not be lost, and what must go on, written from docs/fleet/reference/deletion.md.
 
 A version is a pair (name, number).
 """

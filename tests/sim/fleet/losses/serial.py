@@ -1,4 +1,4 @@
-"""What jobs may and must do to the tags of a data set, written from docs/reference/data-sets.md.
+"""What jobs may and must do to the tags of a data set, from docs/fleet/reference/data-sets.md.
 
 Files are a dict from path to bytes, and ``tags`` a dict from tag to version number.
 """

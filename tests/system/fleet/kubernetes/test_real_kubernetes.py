@@ -1,4 +1,4 @@
-"""The guide docs/kubernetes.md, and failures, on a real Kubernetes; see CONTRIBUTING.md.
+"""The guide docs/fleet/kubernetes.md, and failures, on a real Kubernetes; see CONTRIBUTING.md.
 
 The stages share one cluster, and each installs what it lacks, so that it also runs alone.
 """

@@ -1,4 +1,4 @@
-"""The section "Restore" of docs/kubernetes.md on a real Kubernetes."""
+"""The section "Restore" of docs/fleet/kubernetes.md on a real Kubernetes."""
 
 import base64
 import time

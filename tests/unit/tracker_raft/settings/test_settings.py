@@ -105,7 +105,7 @@ def test_programs_and_commands_take_the_file(
 
 def test_the_documented_variables_are_those_of_the_code() -> None:
     """Broken if a variable is read that no page tells of, or told of and not read."""
-    pages = (ROOT / "docs" / name for name in ("settings.md", "agent.md"))
+    pages = (ROOT / "docs" / name for name in ("settings.md", "fleet/agent.md"))
     page = "".join(one.read_text(encoding="utf-8") for one in pages)
     first_cells = re.findall(r"^\| (`P2P_[^|]+)\|", page, re.MULTILINE)
     documented = set(re.findall(r"`(P2P_[A-Z_]+)`", "".join(first_cells)))

@@ -33,7 +33,7 @@ Helm values, while no cluster has had that name."""
 OFFER: Final = "restore.offer"
 PROBLEM: Final = "restore.problem"
 """The key in the trackers' Secret that holds the reason why the backup pod offers no backup."""
-HOW: Final = "set restore.from and restore.cluster, as 'Restore' in docs/kubernetes.md says"
+HOW: Final = "set restore.from and restore.cluster, as 'Restore' in docs/fleet/kubernetes.md says"
 
 
 def text(secret: Mapping[str, bytes], key: str) -> str:

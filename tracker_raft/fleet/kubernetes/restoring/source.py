@@ -125,7 +125,7 @@ class BackupOffer:
         names = sorted((one.name for one in self._directory.glob(NAMES)), reverse=True)
         name = names[0] if names and wish.backup == LATEST else wish.backup
         others = ", ".join([one for one in names if one != name][:NAMED_MAX])
-        cure = "Copy a backup into the claim, as docs/kubernetes.md says"
+        cure = "Copy a backup into the claim, as docs/fleet/kubernetes.md says"
         cure += f", or set restore.from to another one, such as {others}" if others else ""
         backup = self._directory / name
         if not backup.is_file():

@@ -20,7 +20,7 @@ from tracker_raft.protocol.reasons import (
 )
 
 DOCS = Path(__file__).parents[5] / "docs"
-PAGE = (DOCS / "reference/deletion.md").read_text()
+PAGE = (DOCS / "fleet/reference/deletion.md").read_text()
 GIVES_WAY = {
     reason: {Pressure[one.upper()] for one in re.findall(r"`(\w+)`", pressures)}
     for reason, pressures in re.findall(r"(?m)^\| `(\w+)` \|(?:[^|\n]*\|){2}([^|\n]*)\|$", PAGE)
@@ -38,7 +38,7 @@ def test_a_pressure_overrides_only_the_reasons_that_the_manual_names(most):
 
 
 def test_the_guide_sorts_each_reason_by_whether_it_prevents_an_eviction():
-    tables = (DOCS / "retention.md").read_text().partition("### The reasons")[2]
+    tables = (DOCS / "fleet/retention.md").read_text().partition("### The reasons")[2]
     firm, weak = (re.findall(r"(?m)^\| `(\w+)` \|", one) for one in tables.split("These do not"))
     assert sorted([*firm, *weak]) == sorted(Reason)
     assert {*firm} == {*standing(Reason, Pressure.ROOM)}
