@@ -6,6 +6,7 @@ import re
 from functools import cache
 from pathlib import Path
 
+import each_run
 import pytest
 from releases import RELEASES
 
@@ -81,17 +82,24 @@ def test_every_page_is_in_the_list() -> None:
     assert {page for page in PAGES if page != "docs/README.md"} <= listed
 
 
-def test_each_promise_has_a_name_and_a_test_that_exists() -> None:
+@pytest.mark.parametrize("page", each_run.PAGES)
+def test_each_promise_has_a_name_and_a_test_that_exists(page: str) -> None:
     """Broken: a promise rests on a test that was renamed or removed, or on none."""
-    page = text("docs/safety.md").partition("\n## Not promised")[0]
-    page = re.sub(r"### Which reads.*?\n## ", "", page, flags=re.DOTALL)
+    sections = re.split(r"^#+ ", text(page), flags=re.MULTILINE)[2:]  # without the summary
+    others = "Which reads", "Not promised", "What can stop"
+    prose = "".join(section for section in sections if not section.startswith(others))
+    promises = re.findall(r"^- (?:\*\*([\w ]+)\.\*\* )?.", prose, re.MULTILINE)
+    tests = each_run.promised_tests(text(page))
+    assert len(promises) > 30, "the search misses promises"
+    assert promises == list(tests)
     stories = "".join(path.read_text() for path in ROOT.glob("tests/sim/fleet/*stories.py"))
-    promises = re.findall(r"^- (.+(?:\n  - .+)*)", page, re.MULTILINE)  # with its conditions
-    assert len(promises) > 50, "the search misses promises"
-    for promise in promises:
-        assert re.fullmatch(r"\*\*[\w ]+\.\*\* .+tests/\S+\)", promise, re.DOTALL)
-        for test, story, file in re.findall(r"`(test_\w+)\[?(\w*)\]?`\]\(\.\./(.+?)\)", promise):
-            assert f"def {test}(" in text(file)
+    for promise, ids in tests.items():
+        assert ids, f"{promise} has no test"
+        for one in ids:
+            file, _, case = one.partition("::")
+            test, _, story = case.removesuffix("]").partition("[")
+            assert (ROOT / file).exists()
+            assert not test or f"def {test}(" in text(file)
             assert not story or f"def {story}(" in stories
 
 

@@ -10,11 +10,20 @@ ROOT = Path(__file__).parents[1]
 PAGE = """
 ## Pushes
 
-- **One.** It holds. ([`test_kills.py`](../tests/chaos/test_kills.py))
-- **Two.** It holds too.
-  - Tests: [`test_a[b]`](../tests/sim/test_a.py), [`test_c`](../tests/sim/test_c.py)
-- **Three.** A folder has its tests. (`tests/unit/raft`)
-- **Four.** This is not promised.
+- **One.** It holds, whatever `tests/unit/other` says.
+
+| a table | of the text |
+|---|---|
+| Five | `tests/unit/other` |
+
+## Tests
+
+| promise | tests |
+|---|---|
+| One | [`test_kills.py`](../tests/chaos/test_kills.py) |
+| Two | [`test_a[b]`](../../tests/sim/test_a.py), [`test_c`](../../tests/sim/test_c.py) |
+| A folder | `tests/unit/raft` |
+| Four | none |
 """
 NIGHTLY = "tests/sim/fleet/losses/test_nightly_jobs.py::"
 
@@ -27,11 +36,12 @@ def item(nodeid, *marks):
 
 
 def test_the_page_gives_the_tests_of_each_promise_in_order():
-    assert each_run.promised_tests(PAGE) == [
-        ["tests/chaos/test_kills.py"],
-        ["tests/sim/test_a.py::test_a[b]", "tests/sim/test_c.py::test_c"],
-        ["tests/unit/raft"],
-    ]
+    assert each_run.promised_tests(PAGE) == {
+        "One": ["tests/chaos/test_kills.py"],
+        "Two": ["tests/sim/test_a.py::test_a[b]", "tests/sim/test_c.py::test_c"],
+        "A folder": ["tests/unit/raft"],
+        "Four": [],
+    }
 
 
 @pytest.mark.parametrize(

@@ -33,26 +33,29 @@ GUARD_THE_LIBRARY = (
 )
 """Each run needs these too: a fetch works without trackers, and every tracker replays old logs."""
 EVERY_CASE = "tests/chaos/", "tests/compat/test_data_of_"
-_LINK = re.compile(r"\[`(\S+)`\]\(\.\./(tests/\S+\.py)\)|`(tests/[\w/.]+)`")
+PAGES = "docs/safety.md", "docs/fleet/safety.md"
+"""The pages with promises. Each ends with a table of their tests."""
+_LINK = re.compile(r"\[`(\S+)`\]\((?:\.\./)+(tests/\S+\.py)\)|`(tests/[\w/.]+)`")
 
 
 def promised_tests(page):
-    """Return the tests that each promise names, as ids. An id may be that of a file or a folder."""
-    return [
-        [
+    """Return the ids of the tests of each promise, by its name. An id may be that of a file or a
+    folder."""
+    table = page.partition("\n## Tests\n")[2].partition("|---|---|\n")[2]
+    return {
+        name: [
             folder or (file if file.endswith(test) else f"{file}::{test}")
-            for test, file, folder in _LINK.findall(promise)
+            for test, file, folder in _LINK.findall(links)
         ]
-        for promise in re.split(r"^(?=- \*\*|#)", page, flags=re.MULTILINE)
-        if _LINK.search(promise)
-    ]
+        for name, links in re.findall(r"^\| (.+?) \|(.*)", table, re.MULTILINE)
+    }
 
 
 @cache
 def _promised():
-    """Return the first test of each promise in ``safety.md``, and the files of all its tests."""
-    page = Path(__file__).parents[2].joinpath("docs/safety.md").read_text(encoding="utf-8")
-    tests = promised_tests(page)
+    """Return the first test of each promise in :data:`PAGES`, and the files of all its tests."""
+    pages = (Path(__file__).parents[2].joinpath(one).read_text(encoding="utf-8") for one in PAGES)
+    tests = [promise for page in pages for promise in promised_tests(page).values() if promise]
     files = {one.partition("::")[0] for promise in tests for one in promise}
     return tuple(promise[0] for promise in tests), tuple(files)
 

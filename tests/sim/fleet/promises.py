@@ -1,4 +1,4 @@
-"""What the simulation checks. The capitalized names are the promises of ``docs/safety.md``."""
+"""What the simulation checks. The capitalized names are promises of ``docs/fleet/safety.md``."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
 """Explores every state of a rollout on a small fleet, with the product's own code.
 
 A scenario gives a fleet, its releases and a budget for each fault. The search tries every order of
-their events, checks the promises of ``docs/safety.md`` after each one, and then checks that a good
-release can complete from every state. ``python -m tests.sim.fleet.model --help`` lists the
+their events, checks the promises of ``docs/fleet/safety.md`` after each one, and then checks that a
+good release can complete from every state. ``python -m tests.sim.fleet.model --help`` lists the
 scenarios.
 
 * :mod:`trackers`: the real state machine, as a function of a canonical state

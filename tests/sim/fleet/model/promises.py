@@ -1,4 +1,4 @@
-"""States the promises of ``docs/safety.md`` as checks of one state, or of one event.
+"""States the promises of ``docs/fleet/safety.md`` as checks of one state, or of one event.
 
 Each check yields a name and a sentence for each violation. The trackers do not decide three things,
 which the simulation of agents checks instead: what ``get`` and the gateways answer, the way back on
