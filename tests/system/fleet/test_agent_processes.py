@@ -29,7 +29,7 @@ from tracker_raft.cluster import Cluster
 
 pytestmark = [pytest.mark.full, pytest.mark.usefixtures("own_machine")]
 
-PAGE = (Path(__file__).parents[3] / "docs/fleet/agent.md").read_text(encoding="utf-8")
+PAGE = (Path(__file__).parents[3] / "docs/fleet/fetching.md").read_text(encoding="utf-8")
 (EXAMPLE,) = re.findall(r"^```python\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)
 SIZE = 16 * 1024 * 1024
 

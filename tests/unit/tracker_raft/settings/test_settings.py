@@ -105,7 +105,9 @@ def test_programs_and_commands_take_the_file(
 
 def test_the_documented_variables_are_those_of_the_code() -> None:
     """Broken if a variable is read that no page tells of, or told of and not read."""
-    pages = (ROOT / "docs" / name for name in ("settings.md", "fleet/agent.md"))
+    pages = (
+        ROOT / "docs" / name for name in ("settings.md", "fleet/settings.md", "fleet/agent.md")
+    )
     page = "".join(one.read_text(encoding="utf-8") for one in pages)
     first_cells = re.findall(r"^\| (`P2P_[^|]+)\|", page, re.MULTILINE)
     documented = set(re.findall(r"`(P2P_[A-Z_]+)`", "".join(first_cells)))
@@ -116,6 +118,14 @@ def test_the_documented_variables_are_those_of_the_code() -> None:
         for name in re.findall(r"[\"'](P2P_[A-Z_]+)[\"']", path.read_text(encoding="utf-8"))
     }
     assert documented == read | set(settings._VARIABLES)
+
+
+def test_the_documented_keys_are_those_of_the_settings_file() -> None:
+    """Broken if a page names a key that the file refuses, or no page names one that it takes."""
+    pages = (ROOT / "docs" / name for name in ("settings.md", "fleet/settings.md"))
+    page = "".join(one.read_text(encoding="utf-8") for one in pages)
+    documented = dict(re.findall(r"^\| `(P2P_\w+)` \| `(\w+)` \|", page, re.MULTILINE))
+    assert documented == {f"P2P_{key.upper()}": key for key in settings._KEYS if key != "switch"}
 
 
 SECRET = "c2VjcmV0c2VjcmV0c2VjcmU"
