@@ -21,18 +21,19 @@ from tracker_raft.protocol.reasons import (
 
 DOCS = Path(__file__).parents[5] / "docs"
 PAGE = (DOCS / "fleet/reference/deletion.md").read_text()
-GIVES_WAY = {
-    reason: {Pressure[one.upper()] for one in re.findall(r"`(\w+)`", pressures)}
-    for reason, pressures in re.findall(r"(?m)^\| `(\w+)` \|(?:[^|\n]*\|){2}([^|\n]*)\|$", PAGE)
+OVERRIDES = {
+    Pressure[cause.upper()]: {*re.findall(r"`(\w+)`", reasons)}
+    for cause, reasons in re.findall(r"(?m)^\| `(\w+)` \|(?:[^|\n]*\|){2}([^|\n]*)\|$", PAGE)
 }
+NEVER_OVERRIDDEN = re.findall(r"`(\w+)`", PAGE.partition("Nothing overrides")[2].partition(".")[0])
 COPIES = [Copy(*facts) for facts in product((False, True), repeat=len(Copy._fields))]
 
 
 @pytest.mark.parametrize("most", [2, pytest.param(len(Reason), marks=pytest.mark.full)])
 def test_a_pressure_overrides_only_the_reasons_that_the_manual_names(most):
-    assert {*GIVES_WAY} == {*Reason}
+    assert sorted([*NEVER_OVERRIDDEN, *set().union(*OVERRIDES.values())]) == sorted(Reason)
     for pressure, count in product(Pressure, range(most + 1)):
-        firm = {reason for reason, pressures in GIVES_WAY.items() if pressure not in pressures}
+        firm = {*Reason} - OVERRIDES[pressure]
         for reasons in combinations(Reason, count):
             assert firm.intersection(reasons) == {*standing(reasons, pressure)}
 
