@@ -112,12 +112,18 @@ def test_the_changelog_names_the_commit_of_each_earlier_release() -> None:
     assert earlier == [(one.number, [commit]) for commit, one in reversed(RELEASES.items())]
 
 
-def test_the_upgrade_guide_leads_from_each_release_to_this_one() -> None:
-    """Broken: the guide sends its reader to another release than the one that was tested."""
-    page = text("docs/upgrading.md")
+@pytest.mark.parametrize(
+    ("guide", "since"), [("docs/upgrading.md", 1), ("docs/fleet/upgrading.md", 3)]
+)
+def test_the_upgrade_guide_leads_from_each_release_to_this_one(guide: str, since: int) -> None:
+    """Broken: the guide sends its reader to another release than the one that was tested, or
+    through 0.7.0. ``since`` is the first cluster version that has the guide's subject."""
+    page = text(guide)
+    releases = [one for one in RELEASES.values() if one.cluster_version >= since]
     assert re.findall(r"(?:earlier release|straight) to (\d+\.\d+\.\d+)", page) == [SOFTWARE] * 2
+    assert "trackers of 0.7.0 can delete versions" in page.partition("\n1. ")[0]
     sections = re.findall(r"^## From (.+)", page, re.MULTILINE)
-    assert {*sections} == {one.number for one in RELEASES.values()}
+    assert sections == [*dict.fromkeys(one.number for one in reversed(releases))]
     rows = re.findall(r"^\| ([\d.]+)[^|]*\| (\d+) \|", page, re.MULTILINE)
-    expected = [(SOFTWARE, NEWEST), *reversed(RELEASES.values())]
+    expected = [(SOFTWARE, NEWEST), *reversed(releases)]
     assert [(number, int(version)) for number, version in rows] == expected
