@@ -17,7 +17,8 @@ Programs use it like this::
         ...                                             # served while the block runs
     fetch("models/a", "copy.bin", trackers=["127.0.0.1:7000"])
 
-``docs/library.md`` is the guide, and ``docs/python.md`` is the reference.
+``docs/library.md`` is the guide, and ``docs/python.md`` is the reference. ``docs/errors.md``
+explains each error.
 
 Read the core in this order, from the lowest layer up:
 
@@ -64,6 +65,8 @@ if TYPE_CHECKING:
     from peer.fetching.folder_search import FoundFile as FoundFile
     from peer.fetching.folder_search import FoundFiles as FoundFiles
     from peer.fetching.resolver import Resolved as Resolved
+    from peer.files.destination import NoSpace as NoSpace
+    from peer.files.destination import Occupied as Occupied
     from peer.files.partial import BeingFetched as BeingFetched
     from peer.fleet.api import push as push
     from peer.fleet.pushing import NotPushed as NotPushed
@@ -102,6 +105,7 @@ else:
             "fleet.pushing": "NotPushed NotRolledOut Pushed",
             "fleet.api": "push",
             "origins.api": "PublishedArtifact publish_artifact publish_url",
+            "files.destination": "NoSpace Occupied",
             "files.partial": "BeingFetched",
         },
         renamed={"Link": "Symlink"},

@@ -32,8 +32,8 @@ Applications use these calls of :class:`TrackerClient`::
 
 Tests use ``kill``, ``pause``, ``resume`` and ``restart`` of :class:`Cluster`. An error says whether
 the operation happened: :class:`Refused` (no), :class:`Unavailable` (no, but try again) or
-:class:`OutcomeUnknown` (perhaps). The package ``peer`` moves the files. ``docs/library.md`` is the
-guide.
+:class:`OutcomeUnknown` (perhaps). ``docs/errors.md`` explains each error. The package ``peer``
+moves the files. ``docs/library.md`` is the guide.
 
 The core, in reading order:
 
@@ -45,7 +45,7 @@ The core, in reading order:
 
 All of them use these:
 
-* :mod:`.errors` has all errors, and :mod:`.versions` says which operations a cluster allows.
+* :mod:`.errors` has the main errors, and :mod:`.versions` says which operations a cluster allows.
 * :mod:`.config` has limits and timing, and :mod:`.settings` reads the user's settings.
 * :mod:`.identity` has keys, certificates and roles.
 * :mod:`.support` has sockets, output and other general tools.
@@ -115,6 +115,7 @@ if TYPE_CHECKING:
     from tracker_raft.client import VersionCopies as VersionCopies
     from tracker_raft.client import Watch as Watch
     from tracker_raft.client.calls.invitations import InvitationStream as InvitationStream
+    from tracker_raft.client.trust.decision import UntrustedSigner as UntrustedSigner
     from tracker_raft.client.trust.this_user import join as join
     from tracker_raft.cluster import Cluster as Cluster
     from tracker_raft.cluster.status import NodeReport as NodeReport
@@ -190,6 +191,7 @@ else:
             "Committed Draining MissingCopies Staged VersionCopies AsyncTrackerClient",
             "fleet.client.rollout_wait": "RolloutFailed WaitFailure",
             "client.tracker_status": "TrackerStatus",
+            "client.trust.decision": "UntrustedSigner",
             "client.trust.this_user": "join",
             "cluster": "Cluster",
             "node.tracker_node": "TrackerNode",

@@ -3,7 +3,7 @@
 ::
 
     P2PError                        base of all errors that this project raises
-    ├── Refused                     the operation did not happen; a retry will not help
+    ├── Refused                     the operation did not happen; something must change first
     │   ├── BadRequest              bad_request        the request is malformed or out of range
     │   │   ├── BadArgument         bad_request        a Python argument has a wrong type or form
     │   │   ├── UnknownOperation    unknown_op         this tracker does not know the operation
@@ -30,6 +30,9 @@
     └── LocalError                  local              this machine: files, ports, processes
         └── Removed                 removed            this node was removed from its cluster
 
+Other modules define further subclasses. ``docs/errors.md`` and ``docs/fleet/errors.md`` have an
+entry for each class that a caller can get.
+
 Errors of a call to the trackers have the id of the request. The logs of the trackers have it too.
 
 The second column is the code on the wire (``docs/internals/protocol.md`` lists them all), which
@@ -45,7 +48,10 @@ class P2PError(Exception):
     """The base of all errors that this project raises.
 
     ``str(error)`` names what was found, what was expected, and whether the operation happened.
-    ``retry_after_s`` is the seconds after which a retry may work, or None if that is unknown.
+    ``code`` is the name of the error in JSON. ``retry_after_s`` is the seconds after which a repeat
+    may work, or None if that is unknown.
+
+    ``docs/errors.md`` says for each class whether a repeat can help, and what to do.
     """
 
     code: ClassVar[str] = "error"
@@ -85,7 +91,8 @@ def _made_again(cls: type[P2PError], arguments: tuple[Any, ...]) -> P2PError:
 
 
 class Refused(P2PError):
-    """The operation did not happen, and repeating it unchanged will not help.
+    """The operation did not happen. A repeat gets the same answer until the request or the state of
+    the cluster changes.
 
     The exception is :class:`Contended`, which is also an :class:`Unavailable`. So catch that first.
     """
@@ -94,75 +101,87 @@ class Refused(P2PError):
 
 
 class BadRequest(Refused):
-    """The request is malformed, or a value is out of range."""
+    """The request is malformed, or a value is out of range. A repeat does not help."""
 
     code = "bad_request"
 
 
 class BadArgument(BadRequest, TypeError, ValueError, AttributeError):
-    """An argument of a Python call has a wrong type or form. The call did nothing.
+    """An argument of a Python call has a wrong type or form. The call did nothing, and a repeat
+    does not help.
 
     It is also each of the built-in errors that earlier releases raised for such an argument.
     """
 
 
 class UnknownOperation(BadRequest):
-    """The tracker does not know the operation, usually because its release is older."""
+    """The tracker does not know the operation, usually because its release is older. A repeat helps
+    only after an upgrade."""
 
     code = "unknown_op"
 
 
 class TooLarge(BadRequest):
-    """A message or one of its fields is over its limit."""
+    """A message, one of its fields or a directory is over its limit. A repeat does not help."""
 
     code = "too_large"
 
 
 class Unsupported(BadRequest):
-    """The cluster does not support the feature or the version of the protocol."""
+    """The cluster does not support the feature or the version of the protocol. A repeat helps only
+    after an upgrade, or once the cluster has the identity that the feature needs."""
 
     code = "unsupported"
 
 
 class Forbidden(Refused):
-    """The caller lacks a valid certificate or the role."""
+    """The caller lacks a valid certificate or the role. A repeat helps only once it has them."""
 
     code = "forbidden"
 
 
 class NotFound(Refused):
-    """The name, version, content or lease does not exist."""
+    """The name, version, tag, content or lease does not exist. A repeat helps only after somebody
+    has created it."""
 
     code = "not_found"
 
 
 class Conflict(Refused):
-    """The request contradicts the state, as when a name already has other files."""
+    """The request contradicts the state, as when a name already has other files or a condition is
+    false. A repeat does not help while that state lasts.
+
+    Its subclasses :class:`Outdated` and :class:`Contended` only mean that another writer was
+    faster.
+    """
 
     code = "conflict"
 
 
 class Outdated(Conflict):
-    """The signature is for another version than the next one, or too old: sign again. The client
-    does that by itself."""
+    """The signature is for another version than the next one, or too old. A repeat with a new
+    signature helps, and the client makes one by itself."""
 
     code = "outdated"
 
 
 class LimitReached(Refused):
-    """A table of the trackers is full, or a quota is used up."""
+    """A table of the trackers is full, or a quota is used up. A repeat helps once entries have
+    expired or were removed."""
 
     code = "limit_reached"
 
 
 class TooFewHosts(Refused):
-    """Too few agents may keep a version, so its push does not begin."""
+    """Too few agents may keep a version, so its push does not begin. A repeat helps once more
+    agents run."""
 
     code = "too_few_hosts"
 
 
 class Compacted(Refused):
-    """A watch asked for a position whose changes are no longer all kept.
+    """A watch asked for a position whose changes are no longer all kept. A repeat does not help:
+    list the names, and watch from there.
 
     ``oldest`` is the oldest index from which all changes are kept, or 0 if that is unknown.
     """
@@ -181,33 +200,37 @@ class Compacted(Refused):
 
 
 class SessionExpired(Refused):
-    """The request session is unknown: it expired or was closed. The operation did not happen."""
+    """The request session is unknown: it expired or was closed. The operation did not happen. A
+    repeat can help, because the client then opens a new session."""
 
     code = "session_expired"
 
 
 class NotTrusted(Refused):
-    """The trackers' answer is not signed by a publisher that this user trusts."""
+    """The trackers' answer is not signed by a publisher that this user trusts. A repeat helps only
+    after a new version, or with a ``signed_by`` that accepts this one."""
 
     code = "not_trusted"
 
 
 class Unavailable(P2PError):
-    """The operation did not happen; the same call may work later or on another tracker."""
+    """The operation did not happen, and a repeat may work later. A call with several steps keeps
+    those that it has finished."""
 
     code = "unavailable"
     is_traced = True
 
 
 class Busy(Unavailable):
-    """The tracker is overloaded, or all sources of a fetch stayed busy."""
+    """The tracker is overloaded, or all sources of a fetch stayed busy. A repeat may work after a
+    pause."""
 
     code = "busy"
 
 
 class Contended(Outdated, Busy):
-    """Other writers of the same name were ahead until the deadline. Nothing was changed, and the
-    same call may work later.
+    """Other writers of the same name were ahead until the deadline. Nothing was changed, and a
+    repeat may work at once.
 
     It is an :class:`Unavailable`. It is also the :class:`Outdated` that earlier releases raised,
     and has its code. In JSON, ``retry_after_ms`` tells the two apart.
@@ -218,51 +241,56 @@ class Contended(Outdated, Busy):
 
 
 class NoLeader(Unavailable):
-    """The tracker can reach no leader."""
+    """The tracker can reach no leader. A repeat helps once a majority is connected."""
 
     code = "no_leader"
 
 
 class ShuttingDown(Unavailable):
-    """The tracker is stopping."""
+    """The tracker is stopping. A repeat helps once it is back, or another one answers."""
 
     code = "shutting_down"
     is_traced = False  # nothing to explain, and every client of a tracker gets it
 
 
 class NoTracker(Unavailable):
-    """No tracker answered."""
+    """No tracker answered. A repeat helps once one can be reached."""
 
     code = "no_tracker"
 
 
 class OutcomeUnknown(P2PError):
-    """The operation may or may not have happened. A read shows which."""
+    """The operation may or may not have happened. Read the state before you repeat it, because a
+    repeat is a second write."""
 
     code = "outcome_unknown"
     is_traced = True
 
 
 class Internal(OutcomeUnknown):
-    """The tracker raised an unexpected exception while it executed the operation."""
+    """The tracker raised an unexpected exception while it executed the operation, which may have
+    happened. A repeat is likely to meet the same bug."""
 
     code = "internal"
 
 
 class Damaged(P2PError):
-    """Data on disk is corrupt. Nothing was changed."""
+    """Data on disk is corrupt. Nothing was changed. A repeat helps only after that data is
+    replaced."""
 
     code = "damaged"
 
 
 class LocalError(P2PError):
-    """A problem on this machine: a file, a port, a process, a full disk."""
+    """A problem on this machine: a file, a port, a process, a full disk. A repeat helps once the
+    cause is gone."""
 
     code = "local"
 
 
 class Removed(LocalError):
-    """This node was removed from its cluster. It stops, and its data directory cannot be reused."""
+    """This node was removed from its cluster. It stops, and a repeated start fails, because its
+    data directory cannot be reused."""
 
     code = "removed"
 

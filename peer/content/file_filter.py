@@ -33,7 +33,7 @@ _ACCENT_IN_CLASS = r"\[[^\]]*[^\x00-\x7f][^\]]*\]"
 
 
 class NothingSelected(BadRequest):
-    """The patterns select no entry of the version."""
+    """The patterns select no entry of the version. A repeat does not help."""
 
 
 class Excluded(str):

@@ -21,7 +21,8 @@ HISTORIES_MAX: Final = 500
 
 
 class TooManyNames(NotFound):
-    """The search for a short content id was given up, because the cluster has too many names."""
+    """The search for a short content id was given up, because the cluster has too many names. A
+    repeat does not help, but the whole id does."""
 
 
 def digits_of(text: str) -> str | None:

@@ -51,7 +51,7 @@ _log = logging.getLogger(__name__)
 
 
 class PeerClosed(Cancelled, LocalError):
-    """The peer was closed during the call."""
+    """The peer was closed during the call. A repeat needs a new peer."""
 
 
 class OpenFile(Protocol):

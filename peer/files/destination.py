@@ -60,11 +60,14 @@ INTO = "To write below it, under the version's name: end the path with '/'"
 
 
 class NoSpace(LocalError):
-    """The files of a fetch do not fit on the disk of its destination."""
+    """The files of a fetch do not fit on the disk of its destination, so nothing was fetched. A
+    repeat helps once there is room. A disk that fills up during the fetch raises a plain
+    :class:`~tracker_raft.errors.LocalError`."""
 
 
 class Occupied(LocalError):
-    """The destination has other files, which only ``update`` replaces."""
+    """The destination of a fetch has other files, and is unchanged. A repeat helps only with
+    ``update=True``, which replaces them."""
 
 
 def free_bytes(directory: Path) -> int:

@@ -32,7 +32,8 @@ KEPT = ("lost+found",)
 
 
 class Appeared(LocalError):
-    """Another program has just taken the name that a fetched entry needs."""
+    """Another program has just taken the name that a fetched entry needs. A repeat helps once that
+    name is free."""
 
 
 def give_name(part: Path, destination: Path, *, update: bool, by_file: bool = False) -> bool:

@@ -17,12 +17,12 @@ class _Missing(P2PError, FileNotFoundError):
 
 
 class NoSuchVersion(NotFound, _Missing):
-    """The name or version does not exist."""
+    """The name or version does not exist. A repeat helps once it is published."""
 
 
 class NoSuchFile(BadRequest, NotFound, _Missing):
-    """The version has no file at this path."""
+    """The version has no file at this path. A repeat does not help."""
 
 
 class NoSuchPath(LocalError, _Missing):
-    """The local file or directory does not exist."""
+    """The local file or directory does not exist. A repeat helps once it does."""

@@ -37,13 +37,14 @@ OnKept = Callable[[int, os.stat_result], None]
 
 
 class BeingFetched(LocalError):
-    """Another fetch, in any process, writes the same content to the same path."""
+    """Another fetch, in any process, writes the same content to the same path. A repeat waits for
+    that fetch."""
 
     code = "being_fetched"
 
 
 class PartialChanged(LocalError):
-    """Something else has changed or removed fetched data. The next fetch keeps what is right."""
+    """Something else has changed or removed fetched data. A repeat keeps what is right."""
 
 
 class Partial:

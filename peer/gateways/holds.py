@@ -43,7 +43,8 @@ _log = logging.getLogger(__name__)
 
 
 class VersionGone(NoSource):
-    """The version that a load was reading has been dropped."""
+    """The version that a load was reading has been dropped. A repeat reads the present version, so
+    it must begin the load again."""
 
 
 def is_dropped(trackers: Trackers, content: bytes) -> bool:

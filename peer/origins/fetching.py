@@ -77,7 +77,7 @@ DESCRIBED_POLL_S: Final = 0.1
 
 class Overtaken(OriginChanged):
     """The draft of another peer, which was led to another address, has ended. That uses up no
-    attempt, because each of many peers may need a draft of its own."""
+    attempt, because each of many peers may need a draft of its own. The fetch is repeated."""
 
 
 class DownloadStarter(Protocol):

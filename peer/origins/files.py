@@ -59,23 +59,26 @@ def how_to_allow(entry: str, more: str = "") -> str:
 
 
 class OriginError(SourceFailed):
-    """An origin cannot be read from this machine. Others may be able to."""
+    """An origin cannot be read from this machine. Others may be able to. A repeat helps if the
+    server or the network was at fault."""
 
     code = "origin"
 
 
 class OriginChanged(OriginError):
-    """The files at the origin have changed since they were listed."""
+    """The files at the origin have changed since they were listed. A repeat helps once they stay
+    unchanged."""
 
     code = "origin_changed"
 
 
 class AddressLost(OriginChanged):
-    """A redirect leads to a file that may be another one, and its first target cannot be read."""
+    """A redirect leads to a file that may be another one, and its first target cannot be read. A
+    repeat helps if the redirect then stays the same."""
 
 
 class OriginRefused(OriginError):
-    """The origin denies access, or has no such file. Asking again does not help."""
+    """The origin denies access, or has no such file. A repeat helps only once that has changed."""
 
     is_redirected = False
     """Whether the refusal came from another server, to which the origin had sent the request."""
@@ -87,11 +90,11 @@ class OriginRefused(OriginError):
 
 
 class IndexPage(OriginError):
-    """A URL gives the page that a web server shows for a folder."""
+    """A URL gives the page that a web server shows for a folder. A repeat does not help."""
 
 
 class Interrupted(Unavailable):
-    """Reading broke off. It can go on where it stopped, after ``retry_after_s``."""
+    """Reading broke off. A repeat can go on where it stopped, after ``retry_after_s``."""
 
     code = "interrupted"
     status = 0
@@ -99,15 +102,16 @@ class Interrupted(Unavailable):
 
 
 class AddressDown(Interrupted):
-    """An address counts as lost (:class:`AddressLost`) if this lasts until the last attempts."""
+    """The first target of a redirect does not answer, and a repeat may reach it. It counts as lost
+    (:class:`AddressLost`) if this lasts until the last attempts."""
 
 
 class TooSlow(Interrupted):
-    """A connection was given up, because it was silent or only trickled."""
+    """A connection was given up, because it was silent or only trickled. A repeat may be faster."""
 
 
 class CannotResume(OriginError):
-    """The one reply from which a file had to come broke off."""
+    """The one reply from which a file had to come broke off. A repeat reads it from its start."""
 
 
 class Clock(Enum):

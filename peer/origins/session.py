@@ -51,7 +51,8 @@ _BROKEN: Final = (OSError, http.client.HTTPException, urllib3.exceptions.HTTPErr
 
 
 class NotAllowed(OriginError):
-    """A guarded request leads to an address that is not public."""
+    """A guarded request leads to an address that is not public. A repeat helps only once the
+    setting ``origins`` lists it."""
 
 
 class ForTarget(dict[str, str]):

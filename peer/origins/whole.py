@@ -34,7 +34,8 @@ Sink = Callable[[Span, bytes, bytes], object]
 
 
 class WrongDigest(OriginError):
-    """A file lacks the hash that its publisher or its origin has given."""
+    """A file lacks the hash that its publisher or its origin has given. A repeat helps only if the
+    bytes were damaged on their way."""
 
     found = b""
 

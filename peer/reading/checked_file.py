@@ -39,7 +39,8 @@ _log = logging.getLogger(__name__)
 
 
 class DamagedFile(Damaged):
-    """A file of the store is missing, unreadable, or has other bytes than were published."""
+    """A file of the store is missing, unreadable, or has other bytes than were published. A repeat
+    helps once it is fetched again."""
 
     def __init__(self, file: PublishedFile) -> None:
         super().__init__(f"{file.entry.path or 'the file'} is damaged in the store")

@@ -44,7 +44,7 @@ _log = logging.getLogger(__name__)
 
 
 class Closing(LocalError):
-    """The scope is closed, and starts nothing."""
+    """The scope is closed, and starts nothing. A repeat needs a new one."""
 
 
 def stretched(pause_s: float, late_s: float) -> float:

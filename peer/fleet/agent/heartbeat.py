@@ -50,7 +50,8 @@ _log = logging.getLogger(__name__)
 
 
 class Cloned(LocalError):
-    """Another running agent has the same peer id: its machine or store is a copy of this one."""
+    """Another running agent has the same peer id: its machine or store is a copy of this one. A
+    repeated start takes a new id."""
 
 
 def new_run() -> int:

@@ -37,7 +37,8 @@ NOTHING: Final = "(no files)\0"
 
 
 class NotPushed(P2PError):
-    """The push was refused or has failed, and no tag has moved. The message says what helps."""
+    """The push was refused or has failed, and no tag has moved. A repeat helps once the cause in
+    the message is gone."""
 
     code = "not_pushed"
 
@@ -91,7 +92,8 @@ class Pushed(AsJson):
 
 class NotRolledOut(RolloutFailed):
     """The version is pushed, but not all hosts run it. Its tags have moved, and only those in
-    :attr:`undone` have moved back."""
+    :attr:`undone` have moved back. After a time-out, repeat the wait. After a failed switch, the
+    same files will probably fail again."""
 
     code = "not_rolled_out"
     undone: tuple[Undone, ...] = ()

@@ -14,7 +14,7 @@ from tracker_raft.support.output.units import size as shown
 
 
 class NoRoom(LocalError):
-    """A content does not fit beside what the store must keep."""
+    """A content does not fit beside what the store must keep. A repeat helps once there is room."""
 
     short_bytes = 0
     """The additional free disk space with which the content would fit. 0 means that more space

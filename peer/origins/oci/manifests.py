@@ -36,7 +36,8 @@ _BASE_VARIANTS: Final = {"amd64": "v1", "arm64": "v8", "arm": "v7"}
 
 
 class BadManifest(OriginError):
-    """A manifest is malformed, too large, or not the one that its digest names."""
+    """A manifest is malformed, too large, or not the one that its digest names. A repeat does not
+    help."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -18,7 +18,8 @@ DOCKER_HUB: Final = grammar.DOCKER_HUB
 
 
 class BadName(OriginError):
-    """A name is malformed. ``part`` is ``registry``, ``repository``, ``tag`` or ``digest``."""
+    """A name is malformed. ``part`` is ``registry``, ``repository``, ``tag`` or ``digest``. A
+    repeat does not help."""
 
     def __init__(self, part: str, found: str) -> None:
         shown = found.rpartition("@")[2][:80]  # what stands before an @ may be a password

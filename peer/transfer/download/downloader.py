@@ -120,7 +120,8 @@ NO_PEER = (
 
 
 class NoSource(Unavailable):
-    """No peer served the missing pieces. Received pieces are kept for the next fetch."""
+    """No peer served the missing pieces. A repeat helps once one does, and resumes with the pieces
+    that have arrived."""
 
     code = "no_source"
     timed_out = False
@@ -130,7 +131,8 @@ class NoSource(Unavailable):
 
 
 class Cancelled(P2PError):
-    """The download was cancelled. Received pieces are kept for the next fetch."""
+    """The caller has cancelled the call, or closed its peer. A repeated fetch resumes with the
+    pieces that have arrived."""
 
     code = "cancelled"
 

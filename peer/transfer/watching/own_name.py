@@ -28,15 +28,18 @@ STAGED_MAX: Final = 32
 
 
 class NotWatchable(Conflict):
-    """The name cannot be watched, and ``replace`` would not help."""
+    """The name cannot be watched, and ``replace`` would not help. A repeat helps once the cause in
+    the message is gone."""
 
 
 class WouldReveal(Conflict):
-    """The name's last watched share left out files, and ``replace`` would publish them."""
+    """The name's last watched share left out files, and ``replace`` would publish them. A repeat
+    needs the options of that share."""
 
 
 class NameLost(Conflict):
-    """Somebody else has changed the name, so the share must end."""
+    """Somebody else has changed the name, so the share must end. A repeated share needs ``replace``
+    if the name has other files."""
 
 
 def require_free(client: TrackerClient, name: str) -> None:

@@ -41,7 +41,8 @@ NUMBER_MIN = 1 << 31
 
 
 class ProtocolRefused(Unsupported):
-    """A tracker refuses this client's hello, which says nothing about any one operation."""
+    """A tracker refuses this client's hello, which says nothing about any one operation. A repeat
+    helps only after an upgrade."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -53,7 +53,8 @@ def signers_of(signed_by: str | Sequence[str]) -> tuple[str, ...]:
 
 
 class UntrustedSigner(NotTrusted):
-    """The signature is valid, but this user does not accept its key. Repeating does not help."""
+    """The signature is valid, but this user does not accept its key. Nothing was fetched. A repeat
+    helps only once the key is accepted, for example with ``signed_by``."""
 
 
 class Known(NamedTuple):

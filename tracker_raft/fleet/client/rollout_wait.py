@@ -57,7 +57,7 @@ class WaitFailure(StrEnum):
 
 class RolloutFailed(P2PError):
     """A wait ended before all hosts ran the version, and :attr:`reason` says why. The wait has
-    undone nothing."""
+    undone nothing. A repeated wait helps after a time-out, or once the cause is gone."""
 
     code = "rollout_failed"
 

@@ -25,7 +25,8 @@ _PACKAGES: Final = "peer", "tracker_raft"
 
 
 class NotLoaded(LocalError, OSError):
-    """A file of this library could not be read when a call first needed it."""
+    """A file of this library could not be read when a call first needed it. A repeat helps if the
+    process lacked descriptors. Otherwise restart the program."""
 
     def __str__(self) -> str:
         return self.message

@@ -56,7 +56,7 @@ class Verdict:
 
 class NotLinearizable(AssertionError):
     """The error of :func:`assert_linearizable` for a history that fails the check. ``verdict`` has
-    the counterexample."""
+    the counterexample. A repeat with more time helps only if the search gave up."""
 
     def __init__(self, verdict: Verdict) -> None:
         super().__init__(verdict)
