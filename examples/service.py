@@ -1,54 +1,146 @@
-"""A service that embeds its tracker, and reports each new version: service.py ID ID=HOST:PORT...
+"""A service that embeds its tracker, and takes uploads: python service.py ID CONFIG.json
 
-All instances get the same list, and the secret from 'p2p-cluster new-secret' in the variable
-SERVICE_SECRET. Start them in any order. Each listens for clients at its address in the list, and
-for the other trackers at the next port. Each prints a join token for users.
+All instances get the same file, and the secret from 'p2p-cluster new-secret' in the variable
+SERVICE_SECRET. Start them in any order. The file has each instance's addresses for the tracker's
+clients, for the other trackers and for HTTP:
+
+    {"listen": {"a": "127.0.0.1:7000", ...}, "members": {"a": ...}, "web": {"a": ...}}
+
+PUT /NAME uploads a file, and GET /NAME downloads it. GET / says whether the instance is ready.
+docs/embedding.md explains the code.
 """
 
-import asyncio
+import json
 import logging
 import os
 import signal
 import sys
+import tempfile
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
 
-from tracker_raft import AsyncTrackerClient, P2PError, TrackerNode
-
-
-async def report_changes(node: TrackerNode) -> None:
-    """The service's own work. It goes on while any two of three services run."""
-    await node.await_ready("1h")
-    async with AsyncTrackerClient(node) as client, client.watch() as changes:
-        print("users:", await asyncio.to_thread(node.invite, "publisher", uses=10))
-        print("ready")
-        async for change in changes:
-            print(change.file.versioned, change.kind, "(I lead)" if node.is_leader else "")
+from peer import Fetched, Peer
+from tracker_raft import FileRecord, NotFound, P2PError, Refused, TrackerNode, Unavailable
 
 
-def next_port(address: str) -> str:
-    host, _, port = address.rpartition(":")
-    return f"{host}:{int(port) + 1}"
+class Instance:
+    def __init__(self, me: str, listen: str, members: dict[str, str], secret: str) -> None:
+        self.files = Path(me, "files").absolute()
+        self.kept: dict[bytes, Fetched] = {}
+        self.locks: dict[bytes, threading.Lock] = {}
+        self.closing = threading.Event()
+        data_dir = Path(me, "tracker")
+        self.node = TrackerNode(
+            me, data_dir=data_dir, listen=listen, members=members, secret=secret, http="off"
+        ).start()
+        self.client = self.node.client
+        self.peer = Peer(self.node)
+        self.keeper = threading.Thread(target=self.keep_all, daemon=True)
+        self.keeper.start()
 
+    def upload(self, name: str, data: bytes) -> None:
+        with tempfile.TemporaryDirectory() as directory:
+            path = Path(directory, "upload")
+            path.write_bytes(data)
+            with self.peer.share(path, f"uploads/{name}", replace=True) as shared:
+                self.keep(shared.record)
+        if not self.peer.wait_for_copies(shared.record, 1, poll_s=0.05, deadline_s=10):
+            raise Unavailable("no other instance has fetched the upload")
+        self.client.tag(shared.record, "confirmed")
 
-async def serve(me: str, *instances: str) -> None:
-    listen = dict(one.split("=") for one in instances)
-    members = {name: next_port(address) for name, address in listen.items()}
-    secret = os.environ.get("SERVICE_SECRET", "")
-    node = TrackerNode(me, data_dir=me, listen=listen[me], members=members, secret=secret)
-    for number in (signal.SIGINT, signal.SIGTERM):
-        asyncio.get_running_loop().add_signal_handler(number, node.stop)
-    async with node:
-        work = asyncio.create_task(report_changes(node))
-        work.add_done_callback(lambda _: node.stop())
+    def download(self, name: str) -> bytes:
+        return self.keep(self.client.lookup(f"uploads/{name}@confirmed")).read_bytes()
+
+    def keep(self, file: FileRecord) -> Path:
+        """Fetch a version once, and serve it from then on."""
+        path = self.files / str(file.content)
+        with self.locks.setdefault(file.content, threading.Lock()):
+            if file.content not in self.kept:
+                self.kept[file.content] = self.peer.fetch(
+                    file, path, seed=True, durable=True, stall_timeout_s=5
+                )
+        return path
+
+    def keep_all(self) -> None:
+        """Keep the versions that exist, and then each new one."""
+
+        def try_to_keep(file: FileRecord) -> None:
+            try:
+                self.keep(file)
+            except P2PError as error:
+                logging.info("cannot keep %s: %s", file.versioned, error)
+
+        with ThreadPoolExecutor(16) as pool:
+            while not self.closing.wait(0.1):
+                try:
+                    with self.client.watch("uploads/") as changes:
+                        for file in self.client.files("uploads/"):
+                            pool.map(try_to_keep, self.client.versions(file.name))
+                        for change in changes:
+                            if change.kind in ("published", "replaced", "tagged"):
+                                pool.submit(try_to_keep, change.file)
+                except P2PError as error:
+                    logging.info("the watch starts again: %s", error)
+
+    def close(self) -> None:
+        self.closing.set()
+        self.peer.close()
         try:
-            await node.await_stopped()  # it raises if the tracker has failed
+            self.node.close()  # also closes the client, which ends the watch
         finally:
-            if not work.cancel():
-                work.result()
+            self.keeper.join()
+
+
+class Handler(BaseHTTPRequestHandler):
+    instance: Instance
+
+    def answer(self) -> None:
+        name, status, body = self.path[1:], 200, b""
+        try:
+            if self.command == "PUT":
+                self.instance.upload(name, self.rfile.read(int(self.headers["Content-Length"])))
+            elif name:
+                body = self.instance.download(name)
+            else:
+                self.instance.node.wait_ready(1)
+        except Unavailable as error:  # nothing happened, and a repeat may work
+            status, body = 503, str(error).encode()
+        except Refused as error:  # nothing happened
+            status, body = 404 if isinstance(error, NotFound) else 400, str(error).encode()
+        except P2PError as error:  # an upload may have happened
+            status, body = 500, str(error).encode()
+        self.send_response(status)
+        self.send_header("Content-Length", str(len(body)))
+        self.end_headers()
+        self.wfile.write(body)
+
+    do_GET = do_PUT = answer
+
+
+def main(me: str, config_file: str) -> None:
+    config = json.loads(Path(config_file).read_text())
+    address, port = config["web"][me].rsplit(":", 1)
+    secret = os.environ["SERVICE_SECRET"]
+    with (
+        closing(Instance(me, config["listen"][me], config["members"], secret)) as instance,
+        ThreadingHTTPServer((address, int(port)), Handler) as web,
+    ):
+        Handler.instance = instance
+        for number in (signal.SIGINT, signal.SIGTERM):
+            signal.signal(number, lambda *_: instance.node.stop())
+        threading.Thread(target=web.serve_forever, daemon=True).start()
+        try:
+            instance.node.wait_stopped()  # it raises if the tracker has failed
+        finally:
+            web.shutdown()
 
 
 if __name__ == "__main__":
     logging.basicConfig()
     try:
-        asyncio.run(serve(*sys.argv[1:]))
+        main(*sys.argv[1:])
     except P2PError as error:
         sys.exit(f"error: {error}")

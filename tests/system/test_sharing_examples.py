@@ -1,17 +1,19 @@
 """examples/service.py and examples/sharing.py, run as their users run them."""
 
+import json
 import os
 import re
 import subprocess
 import sys
-from contextlib import ExitStack
+from contextlib import ExitStack, closing, suppress
+from http.client import HTTPConnection
 from pathlib import Path
 
 import pytest
-from ports import free_pair
+from ports import free_port
 from waiting import LIMIT_S, wait_until
 
-from tracker_raft import new_secret
+from tracker_raft import TrackerClient, new_secret
 
 EXAMPLES = Path(__file__).parents[2] / "examples"
 
@@ -42,23 +44,33 @@ class Program:
         return re.search(pattern, self._log.read_text())
 
 
-def two_ports():
-    return f"127.0.0.1:{free_pair()}"
+def addresses():
+    return {node: f"127.0.0.1:{free_port()}" for node in ("n1", "n2", "n3")}
+
+
+def is_ready(address):
+    with suppress(ConnectionError), closing(HTTPConnection(address)) as connection:
+        connection.request("GET", "/")
+        return connection.getresponse().status == 200
 
 
 @pytest.mark.full
 @pytest.mark.seconds(30)
 def test_two_people_share_through_three_services_of_which_one_dies(tmp_path):
     with ExitStack() as stack:
-        listed = [f"{node}={two_ports()}" for node in ("n1", "n2", "n3")]
+        config = {use: addresses() for use in ("listen", "members", "web")}
+        (file := tmp_path / "config.json").write_text(json.dumps(config))
         secret = new_secret()
         first, *others = (
-            Program(stack, tmp_path / node, "service.py", node, *listed, SERVICE_SECRET=secret)
+            Program(stack, tmp_path / node, "service.py", node, file, SERVICE_SECRET=secret)
             for node in ("n1", "n2", "n3")
         )
-        users_line = first.says(r"users: (\S+)\nready")[1]
-        for one in others:
-            one.says("ready")
+        wait_until(lambda: all(map(is_ready, config["web"].values())), "all are ready")
+        identity = others[0].home / "n2/tracker/identity"
+        operator = TrackerClient(
+            [*config["listen"].values()], identity=identity, deadline_s=LIMIT_S
+        )
+        users_line = stack.enter_context(operator).join_line("publisher", uses=2)
         ann = Program(stack, tmp_path / "ann", "sharing.py", users_line, P2P_UP="100k")
         bob = Program(stack, tmp_path / "bob", "sharing.py", users_line)
         (ann.home / "film").write_bytes(os.urandom(50_000_000))  # far longer than any test
@@ -69,16 +81,17 @@ def test_two_people_share_through_three_services_of_which_one_dies(tmp_path):
 
         first.process.kill()
         (ann.home / "my report.txt").write_text("two")
-        others[0].says("ann/Report@v2 replaced")
+        wait_until(lambda: operator.lookup("ann/Report").version == 2, "v2")
         bob.says("ann/Report: saved v2", after="get ann/Report")
         assert (bob.home / "Downloads/Report").read_text() == "two"
         (ann.home / "my report.txt").write_text("three")
-        others[1].says("ann/Report@v3 replaced")
+        wait_until(lambda: operator.lookup("ann/Report").version == 3, "v3")
         bob.says("ann/Report: saved v3", after="update ann/Report")
         bob.says("film: 0 %", after="get film")
         bob.says("film: cancelled", after="cancel film")
         bob.says("nothing: no file", after="get film\nget nothing")
 
+        operator.close()
         for person in (bob, ann):
             person.process.stdin.close()
             assert person.process.wait(LIMIT_S) == 0
