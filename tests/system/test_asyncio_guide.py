@@ -1,4 +1,4 @@
-"""docs/library.md, "asyncio": its examples run in order, and its table has every call."""
+"""docs/library.md, "asyncio": its examples run in order, and the tables have every call."""
 
 import inspect
 import re
@@ -10,8 +10,10 @@ from processes import python
 from peer.async_peer import AsyncPeer
 from tracker_raft import AsyncTrackerClient
 
-PAGE = (Path(__file__).parents[2] / "docs/library.md").read_text(encoding="utf-8")
+DOCS = Path(__file__).parents[2] / "docs"
+PAGE = (DOCS / "library.md").read_text(encoding="utf-8")
 TEXT = PAGE.partition("\n## asyncio\n")[2]
+FLEET = (DOCS / "fleet/python.md").read_text(encoding="utf-8")
 
 
 @pytest.mark.full
@@ -23,8 +25,9 @@ def test_the_examples_run_in_order(own_machine):
 
 
 @pytest.mark.parametrize(("column", "cls"), [(2, AsyncPeer), (3, AsyncTrackerClient)])
-def test_the_table_has_every_call(column, cls):
-    rows = TEXT.partition("## Calls\n\n")[2].partition("\n\n")[0].splitlines()[2:]
+def test_the_tables_have_every_call(column, cls):
+    tables = re.findall(r"^\| use \|.*\n.*\n((?:\|.*\n)+)", TEXT + FLEET, re.MULTILINE)
+    rows = "".join(tables).splitlines()
     listed = {name for row in rows for name in re.findall(r"`(\w+)`", row.split("|")[column])}
     calls = {name for name, one in vars(cls).items() if inspect.isfunction(one)}
     assert listed == {name for name in calls if not name.startswith("_")}

@@ -16,15 +16,19 @@ from tracker_raft.testing.nemeses import by_name
 
 DOCS = Path(__file__).parent.parent.parent / "docs"
 TEXT = (DOCS / "chaos-tests.md").read_text(encoding="utf-8")
+FLEET = (DOCS / "fleet/python.md").read_text(encoding="utf-8")
+AGENTS = FLEET.partition("\n## Chaos tests with agents\n")[2]
 
 
-def blocks(language: str) -> list[str]:
-    return re.findall(rf"^```{language}\n(.*?)^```$", TEXT, re.MULTILINE | re.DOTALL)
+def blocks(language: str, text: str = TEXT) -> list[str]:
+    return re.findall(rf"^```{language}\n(.*?)^```$", text, re.MULTILINE | re.DOTALL)
 
 
 def test_every_fault_is_listed_by_its_name_and_with_its_context_manager() -> None:
     """Broken: a fault is missing, or ``Chaos`` refuses a name that a reader has copied."""
-    tables = re.findall(r"^\| name \| context manager .*\n.*\n((?:\|.*\n)+)", TEXT, re.MULTILINE)
+    tables = re.findall(
+        r"^\| name \| context manager .*\n.*\n((?:\|.*\n)+)", TEXT + AGENTS, re.MULTILINE
+    )
     rows = [re.findall(r"`(.+?)`", row)[:2] for row in "".join(tables).splitlines()]
     faults = by_name()
     assert sorted(name for name, _ in rows) == sorted(faults)
@@ -43,9 +47,10 @@ def test_the_programs_run(tmp_path: Path) -> None:
 
 
 @pytest.mark.full
-def test_the_suite_passes(tmp_path: Path) -> None:
+@pytest.mark.parametrize("test", ["no_write_is_lost", "each_write_happens_once", "all_users_see"])
+def test_the_suite_passes(tmp_path: Path, test: str) -> None:
     """Broken: the first thing that somebody copies from the guide fails."""
-    (suite,) = [block for block in blocks("python") if "def test_" in block]
+    (suite,) = [block for block in blocks("python") if f"def test_{test}" in block]
     (tmp_path / "test_writes.py").write_text(suite, encoding="utf-8")
     assert "1 passed" in run_pytest("--chaos-seed=1", cwd=tmp_path)
 
@@ -67,8 +72,7 @@ def test_the_report_and_the_picture_are_those_of_the_command(
 
 @pytest.mark.full
 @pytest.mark.seconds(120)
-def test_the_examples_with_asyncio_users_and_agents_pass(tmp_path: Path) -> None:
-    imports = "import pytest\nimport peer\nfrom tracker_raft import Forbidden\n"
-    imports += "from tracker_raft.testing import rot_store\n"
-    (tmp_path / "test_more.py").write_text("\n".join([imports, *blocks("py")]), encoding="utf-8")
-    assert "3 passed" in run_pytest(cwd=tmp_path)
+def test_the_examples_with_users_asyncio_a_guest_and_agents_pass(tmp_path: Path) -> None:
+    for number, suite in enumerate(blocks("py", TEXT + AGENTS)):
+        (tmp_path / f"test_{number}.py").write_text(suite, encoding="utf-8")
+    assert "4 passed" in run_pytest(cwd=tmp_path)

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).parents[2]
-PAGES = ["README.md", "docs/library.md", "docs/chaos-tests.md"]
+PAGES = ["README.md", "docs/library.md", "docs/chaos-tests.md", "docs/fleet/python.md"]
 
 
 @pytest.mark.extended

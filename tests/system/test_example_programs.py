@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 from fleet.agent_world import socket_directory
+from processes import run_pytest
 
 ROOT = Path(__file__).parents[2]
 EXAMPLES = ROOT / "examples"
@@ -55,7 +56,8 @@ def test_the_examples_pass_strict_mypy(packages):
 
 
 def test_the_guide_quotes_the_examples_as_they_are():
-    guide = (ROOT / "docs/library.md").read_text(encoding="utf-8")
+    page = (ROOT / "docs/fleet/python.md").read_text(encoding="utf-8")
+    guide = page.partition("\n## Chaos tests with agents\n")[0]
     quoted = re.findall(r"^```py\n(.*?)^```$", guide, re.MULTILINE | re.DOTALL)
     lines = {
         line.strip()
@@ -64,3 +66,33 @@ def test_the_guide_quotes_the_examples_as_they_are():
     }
     assert len(quoted) == 3
     assert {line.strip() for block in quoted for line in block.splitlines()} - lines <= {"..."}
+
+
+def service_of_the_guide():
+    """The two files that a reader of docs/embedding.md puts together."""
+    page = (ROOT / "docs/embedding.md").read_text(encoding="utf-8")
+    blocks = re.findall(r"^```(py|python)\n(.*?)^```$", page, re.MULTILINE | re.DOTALL)
+    (instance,) = [code for _, code in blocks if "class Instance" in code]
+    handler, main, *test = [code for language, code in blocks if language == "py"]
+    return {"service.py": [instance, handler, main], "test_service.py": test}
+
+
+@pytest.mark.parametrize("name", ["service.py", "test_service.py"])
+def test_the_guide_to_embedding_has_the_whole_service_and_its_test(name):
+    def code(text):
+        lines = re.sub(r'\A""".*?"""', "", text, flags=re.DOTALL).splitlines()
+        return [line for line in lines if line and not line.startswith(("import ", "from "))]
+
+    example = (EXAMPLES / name).read_text(encoding="utf-8")
+    assert code("".join(service_of_the_guide()[name])) == code(example)
+
+
+@pytest.mark.full
+@pytest.mark.seconds(60)
+def test_the_service_of_the_guide_passes_its_chaos_test(own_machine, monkeypatch):
+    """The developer's own settings would fail every instance, if the test did not hide them."""
+    for name, blocks in service_of_the_guide().items():
+        (own_machine / name).write_text("\n".join(blocks), encoding="utf-8")
+    (own_machine / "mine.toml").write_text("no_such_setting = 1", encoding="utf-8")
+    monkeypatch.setenv("P2P_CONFIG", str(own_machine / "mine.toml"))
+    assert "2 passed" in run_pytest("test_service.py", cwd=own_machine)

@@ -21,10 +21,9 @@ def test_the_examples_run_in_order_from_an_empty_home(own_machine, monkeypatch):
     home = own_machine / "home"
     home.mkdir()
     monkeypatch.setenv("HOME", str(home))
-    recorded = "print(*sorted({operation.input[0] for operation in history}))"
-    (home / "guide.py").write_text("\n".join([*EXAMPLES, recorded]), encoding="utf-8")
+    (home / "guide.py").write_text("\n".join(EXAMPLES), encoding="utf-8")
     said = python("-W", "error", "guide.py", cwd=home, limit_s=170)
-    assert re.fullmatch(r"127\.0\.0\.1:\d+ True\nConflict\nno majority\nread write\n", said)
+    assert re.fullmatch(r"127\.0\.0\.1:\d+ True\nConflict\nno majority\n", said)
 
 
 @pytest.mark.parametrize("happened", [True, False])

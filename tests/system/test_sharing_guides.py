@@ -32,6 +32,7 @@ def test_the_guide_to_sharing_runs(own_machine, monkeypatch):
     (own_machine / "reports/q1.txt").write_text("good")
     assert run_page("sharing.md", own_machine, monkeypatch).split()[-1] == "4"
     assert (own_machine / "Downloads/Reports/q1.txt").read_text() == "good"
+    assert (own_machine / "copy/q2.txt").read_text() == "better"
 
 
 def test_the_manual_names_each_file_of_editors_and_desktops_that_is_left_out():
