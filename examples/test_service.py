@@ -62,7 +62,7 @@ class Service:
 
     def start(self, *ids: str) -> None:
         for me in ids:
-            own = {"P2P_STATE_DIR": os.path.abspath(f"{me}/state"), "TMPDIR": os.getcwd()}
+            own = {"P2P_STATE_DIR": str(Path.cwd() / me / "state"), "TMPDIR": str(Path.cwd())}
             command = [sys.executable, str(SERVICE), me, "config.json"]
             self.processes[me] = subprocess.Popen(command, env=os.environ | own)
         wait_for(lambda: all(self.ask(me, "GET", "/")[0] == 200 for me in ids), f"{ids} are ready")

@@ -39,7 +39,7 @@ def short_directory():
 
 @pytest.mark.extended
 @pytest.mark.seconds(90)
-@pytest.mark.parametrize("test", ["is_lost", "long_outage", "broken_checkpoint"])
+@pytest.mark.parametrize("test", ["request_is_lost", "long_outage", "broken_checkpoint"])
 def test_the_chaos_test_of_the_trainer_and_the_server_passes(
     packages, short_directory, own_machine, monkeypatch, test
 ):
