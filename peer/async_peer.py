@@ -38,6 +38,9 @@ class AsyncFile(Wrapper[BinaryIO]):
     """A read-only binary file of a version, which :meth:`AsyncPeer.open` returns.
 
     One task at a time may use it. A cancelled read leaves the position where it was.
+
+    Attributes:
+        blocking: The blocking object. Use it in threads, and for the calls that this class lacks.
     """
 
     @property
@@ -82,6 +85,9 @@ class AsyncPeer(Wrapper[Peer]):
     Await its calls, from any number of tasks. Cancelling a task stops its work, and a cancelled
     fetch resumes later. Callbacks such as ``progress`` run in other threads, never in the event
     loop. ``docs/library.md`` is the guide.
+
+    Attributes:
+        blocking: The blocking object. Use it in threads, and for the calls that this class lacks.
 
     Example:
         >>> async with peer.AsyncPeer(["127.0.0.1:7000"]) as one:

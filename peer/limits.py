@@ -171,36 +171,48 @@ DEFAULT_TUNING = Tuning()
 @dataclass(frozen=True, slots=True)
 class PeerLimits:
     """How one peer serves and fetches. Times, sizes and rates may be given as text, such as
-    ``"30s"`` or ``"50M"``. The fields hold seconds and bytes."""
+    ``"30s"`` or ``"50M"``. The fields hold seconds and bytes.
+
+    Attributes:
+        up_bytes_s: The limit on the upload rate over all connections, in bytes per second. None
+            sets no limit.
+        down_bytes_s: The limit on the download rate of all fetches together, in bytes per second.
+            None sets no limit.
+        fetch_peers_max: The most peers that one download is connected to at a time.
+        rechoose_s: A download may replace its slowest peer by one that it has not tried, once in
+            this many seconds.
+        ask_interval_s: While a download runs, it asks the trackers for more peers at least once in
+            this many seconds.
+        connect_timeout_s: The time limit for connecting to a peer, in seconds.
+        progress_timeout_s: A connection is closed when a peer sends less than
+            ``progress_bytes_min`` in this many seconds.
+        progress_bytes_min: The fewest bytes that a peer must send in ``progress_timeout_s``.
+        stall_timeout_s: A download fails after this many seconds without a byte from any peer.
+        serve_connections_max: The most incoming connections, each of which has its own thread.
+            Further peers replace an idle connection, or get ``busy``. More connections crowd the
+            first peers of a swarm.
+        upload_slots_max: The most connections that receive pieces at a time. Others get ``busy``
+            and a time to retry.
+        idle_timeout_s: An incoming connection is closed after this many seconds without a request.
+        send_timeout_s: An incoming connection is closed when its peer reads nothing for this many
+            seconds.
+    """
 
     up_bytes_s: int | None = None
-    """The limit on the upload rate over all connections. None sets no limit."""
     down_bytes_s: int | None = None
-    """The limit on the download rate of all fetches together. None sets no limit."""
 
     fetch_peers_max: int = 16
-    """The most peers that one download is connected to at a time."""
     rechoose_s: float = 5.0
-    """How often a download may replace its slowest peer by one that it has not tried."""
     ask_interval_s: float = 1.5
-    """Longest time between two requests for more peers to the trackers while a download runs."""
     connect_timeout_s: float = 3.0
     progress_timeout_s: float = 10.0
-    """A connection is closed when a peer sends less than ``progress_bytes_min`` in this time."""
     progress_bytes_min: int = PROGRESS_BYTES
     stall_timeout_s: float = 30.0
-    """A download fails after this time without a byte from any peer."""
 
     serve_connections_max: int = 64
-    """The most incoming connections, each of which has its own thread. Further peers replace an
-    idle connection, or get ``busy``. More connections crowd the first peers of a swarm."""
     upload_slots_max: int = 20
-    """The most connections that receive pieces at a time. Others get ``busy`` and a time to
-    retry."""
     idle_timeout_s: float = 120.0
-    """An incoming connection without a request for this long is closed."""
     send_timeout_s: float = 30.0
-    """An incoming connection whose peer reads nothing for this long is closed."""
 
     former_fields: tuple[tuple[str, Any], ...] = field(default=(), repr=False, kw_only=True)
     """Internal: the deprecated fields that were given (:mod:`peer.support.former_limits`)."""

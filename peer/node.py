@@ -134,6 +134,11 @@ class Peer(FleetCalls, OriginCalls):
         origins: Prefixes of the origin URLs that this peer may read with this user's rights.
         signed_by: The default of ``signed_by`` for all calls; see :meth:`fetch`.
 
+    Attributes:
+        id: The name of this peer in swarms.
+        zone: The name of this peer's location, such as a rack, or empty text. If none was given,
+            the peer of an agent follows the agent's label ``zone``.
+
     Raises:
         BadRequest: An argument is invalid, or no trackers are known. Nothing was started.
         NotFound: ``identity`` has no credentials.
@@ -145,10 +150,7 @@ class Peer(FleetCalls, OriginCalls):
     """
 
     id: str
-    """The name of this peer in swarms."""
     zone: str
-    """The name of this peer's location. If none was given, the peer of an agent follows the agent's
-    label ``zone``."""
     settings: Settings
     scope: Scope
     trackers: Trackers

@@ -18,34 +18,39 @@ RATE_WINDOW_S = 3.0
 
 
 @dataclass(frozen=True, slots=True)
-class Progress:
-    """The state of a download at one moment."""
+class Progress(AsJson):
+    """The state of a download at one moment.
+
+    Attributes:
+        bytes_done: The bytes that are verified and on disk.
+        bytes_total: The total size of the download, in bytes. It is 0 until the manifest has
+            arrived.
+        peers: The number of connected peers.
+        rate_bytes_s: The bytes that travel per second, averaged over the last few seconds. It
+            leaves out those that were here already, or are made here from an equal piece or a
+            delta's base.
+        phase: The current stage of the fetch, which is usually ``fetching``. In ``hashing``,
+            existing data is checked, and the byte counts are those of the check, or 0 where
+            unknown. In ``waiting``, another process fetches the content to the same path. In
+            ``copying``, the store of this machine's agent has the content, and the bytes are those
+            copied so far. In ``verifying``, everything has arrived, and is hashed once more as it
+            is on disk.
+        silent_s: The seconds since data last arrived, even a part of a piece. None means that none
+            has arrived yet, or that the time is unknown.
+        reads_origin: Whether this machine is reading from the name's origin URL.
+        lacking: What the fetch waits for because none of its peers has it, in words, such as the
+            paths of files that their sharer has edited. It is empty while a peer may send
+            something.
+    """
 
     bytes_done: int
-    """The bytes that are verified and on disk."""
     bytes_total: int
-    """The total size of the download. It is 0 until the manifest has arrived."""
     peers: int
-    """The number of connected peers."""
     rate_bytes_s: float
-    """The rate at which bytes travel, averaged over the last few seconds. It leaves out those that
-    were here already, or are made here from an equal piece or a delta's base."""
     phase: str = "fetching"
-    """The current stage of the fetch, which is usually ``fetching``.
-
-    In ``hashing``, existing data is checked, and the byte counts are those of the check, or 0 where
-    unknown. In ``waiting``, another process fetches the content to the same path. In ``copying``,
-    the store of this machine's agent has the content, and the bytes are those copied so far. In
-    ``verifying``, everything has arrived, and is hashed once more as it is on disk.
-    """
     silent_s: float | None = None
-    """The time since data last arrived, even a part of a piece. None means that none has arrived
-    yet, or that the time is unknown."""
     reads_origin: bool = False
-    """Whether this machine is reading from the name's origin URL."""
     lacking: str = field(default="", kw_only=True)
-    """What the fetch waits for because none of its peers has it, in words, such as the paths of
-    files that their sharer has edited. It is empty while a peer may send something."""
 
 
 @dataclass(frozen=True)
@@ -87,53 +92,64 @@ class _MaySeed(AsyncClosing):
 @dataclass(frozen=True, slots=True)
 class Fetched(AsJson, _MaySeed):
     """A finished download. If it seeds, :meth:`close` stops that. Also a context manager. Under
-    asyncio, use ``aclose`` or ``async with``."""
+    asyncio, use ``aclose`` or ``async with``.
+
+    Attributes:
+        path: The file or directory that has the version.
+        content: The content id of the version. ``str()`` of it gives 64 hexadecimal digits.
+        bytes: The size of the fetched files together, in bytes. It includes those that did not have
+            to travel.
+        seconds: How many seconds the fetch took, from the first request to the trackers until the
+            files had their final name. Like the counts of bytes and peers, it includes versions
+            that were given up.
+        peers: The number of peers that sent at least one piece.
+        banned: Peers that sent wrong bytes or broke the protocol, each with the reason.
+        bytes_by_peer: Peers that sent pieces, with the bytes of each. Duplicate pieces count twice.
+        bytes_resumed: Bytes that were already on disk, from an earlier fetch or the replaced
+            content. Includes :attr:`bytes_saved`.
+        holes: Bytes of pieces that are all zeros. They are created locally and not fetched.
+        bytes_read: Bytes that this machine read at the origin of the name (:mod:`peer.origins`).
+        already_there: The destination already held this content; nothing was fetched or written.
+        by_agent: Whether the files came from the store of this machine's agent. The peers and bytes
+            are then the agent's, whose download may have served several fetches.
+        verified_s: The Unix time, in seconds, at which an agent's store last verified the files, if
+            this fetch only hard-linked them and read nothing. None means that this fetch hashed
+            them.
+        bytes_saved: Bytes of changed pieces that did not travel, thanks to deltas
+            (:mod:`peer.transfer.delta`).
+        binding_age_s: If no tracker answered and a saved answer resolved the name: the seconds
+            since this host last verified that answer. Otherwise it is None.
+        bytes_repeated: Bytes that did not travel, because an equal piece of this version was copied
+            instead.
+        tag_version: The version that the trackers name, if the fetch delivered the version of this
+            host's symlink instead. Otherwise it is None, as it always is without an agent.
+            ``fresh=True`` fetches the trackers' version.
+        record: The version that arrived. None means that no name is known for the content.
+        missing: The files of a live version that no peer had. The destination lacks them, or has an
+            older state. Only a subscriber returns such a result, and it keeps trying.
+        edited: The files of a live version that a subscriber has left as its user has changed them.
+    """
 
     path: Path
     content: ContentId
     bytes: int
     seconds: float
-    """How long the fetch took, from the first request to the trackers until the files had their
-    final name. Like the counts of bytes and peers, it includes versions that were given up."""
     peers: int
-    """The number of peers that sent at least one piece."""
     banned: tuple[str, ...] = ()
-    """Peers that sent wrong bytes or broke the protocol, each with the reason."""
     bytes_by_peer: tuple[tuple[str, int], ...] = ()
-    """Peers that sent pieces, with the bytes of each. Duplicate pieces count twice."""
     bytes_resumed: int = 0
-    """Bytes that were already on disk, from an earlier fetch or the replaced content. Includes
-    :attr:`bytes_saved`."""
     holes: int = 0
-    """Bytes of pieces that are all zeros. They are created locally and not fetched."""
     bytes_read: int = 0
-    """Bytes that this machine read at the origin of the name (:mod:`peer.origins`)."""
     already_there: bool = False
-    """The destination already held this content; nothing was fetched or written."""
     by_agent: bool = False
-    """Whether the files came from the store of this machine's agent. The peers and bytes are then
-    the agent's, whose download may have served several fetches."""
     verified_s: float | None = None
-    """The Unix time at which the store last verified the files, if this fetch only hard-linked them
-    and read nothing. None means that this fetch hashed them."""
     bytes_saved: int = 0
-    """Bytes of changed pieces that did not travel, thanks to deltas
-    (:mod:`peer.transfer.delta`)."""
     binding_age_s: float | None = None
-    """The age of the saved answer that resolved the name, if no tracker did: the time since this
-    host last verified it. Otherwise it is None."""
     bytes_repeated: int = 0
-    """Bytes that did not travel, because an equal piece of this version was copied instead."""
     tag_version: int | None = None
-    """The version that the trackers name, if the fetch delivered the version of this host's symlink
-    instead. ``fresh=True`` fetches the trackers' version."""
     record: FileRecord | None = None
-    """The version that arrived. None means that no name is known for the content."""
     missing: tuple[str, ...] = field(default=(), kw_only=True)
-    """The files of a live version that no peer had. The destination lacks them, or has an older
-    state. Only a subscriber returns such a result, and it keeps trying."""
     edited: tuple[str, ...] = field(default=(), kw_only=True)
-    """The files of a live version that a subscriber has left as its user has changed them."""
 
     @property
     def version(self) -> int:

@@ -352,30 +352,43 @@ USUAL_SILENCE_S = DefaultSeconds(0.08)
 @dataclass(frozen=True, slots=True)
 class ClientConfig:
     """How a :class:`~tracker_raft.client.TrackerClient` behaves. Times and sizes may be given as
-    text, such as ``"30s"`` or ``"1MiB"``. The fields hold seconds and bytes."""
+    text, such as ``"30s"`` or ``"1MiB"``. The fields hold seconds and bytes.
+
+    Attributes:
+        deadline_s: The default time limit of a whole call, in seconds, including retries and
+            failovers.
+        connect_timeout_s: The time limit for connecting to a tracker, in seconds. It grows within a
+            call whose attempts time out.
+        silence_s: A tracker that is silent for this many seconds is pinged. If it does not reply to
+            the ping within the same time, the client retries the request at the next tracker. The
+            default is 0.08, or less if the trackers reply promptly and their election time-out is
+            below 0.2 s. The client never shortens a value that you give.
+        attempt_timeout_s: The seconds that a responsive tracker has to reply before the client
+            tries the next one.
+        backoff_min_s: After a round in which no tracker has served a call, the client pauses for a
+            random time. This is the limit of the first pause, in seconds.
+        backoff_max_s: That limit doubles with each round, up to this many seconds.
+        breaker_failures: After this many failures in a row, the client avoids a tracker for a
+            while: its circuit breaker opens.
+        breaker_open_min_s: The seconds for which the client avoids such a tracker at first.
+        breaker_open_max_s: That time grows with further failures, up to this many seconds.
+        watch_wait_s: The duration of one long poll of a watch, in seconds. The default grows to 30
+            while nothing changes, and any other value stays.
+        idle_connections_max: Connections kept per tracker for reuse. A client needs two at most.
+        frame_bytes_max: The largest message that the client accepts, in bytes.
+    """
 
     deadline_s: float = 10.0
-    """The default time limit of a whole call, including retries and failovers."""
     connect_timeout_s: float = 1.0
     silence_s: float = USUAL_SILENCE_S
-    """A tracker silent for this long is pinged. If it does not reply to the ping within the same
-    time, the client retries the request at the next tracker. The default is 0.08, or less if the
-    trackers reply promptly and their election time-out is below 0.2 s. The client never shortens a
-    value that you give."""
     attempt_timeout_s: float = 1.5
-    """Time for a responsive tracker to reply before the client tries the next one."""
     backoff_min_s: float = 0.005
     backoff_max_s: float = 0.5
-    """Exponential back-off with full jitter between rounds over all trackers."""
     breaker_failures: int = 2
-    """Consecutive failures of one endpoint that open its circuit breaker."""
     breaker_open_min_s: float = 0.25
     breaker_open_max_s: float = 5.0
     watch_wait_s: float = 5.0
-    """Duration of one long poll of a watch. The default grows to 30 while nothing changes, and
-    any other value stays."""
     idle_connections_max: int = 8
-    """Connections kept per tracker for reuse. A client needs two at most."""
     frame_bytes_max: int = 1 * MIB
 
     def __post_init__(self) -> None:

@@ -12,7 +12,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from signatures import parameters_text, result_text, type_text, value_text, wrappers_of
-from sources import Home, assigned, attribute_docs, home_of, is_ours
+from sources import Home, assigned, attribute_docs, field_docs, home_of, is_ours, without_fields
 from sphinx.ext.napoleon import Config, GoogleDocstring
 from sphinx.util import logging
 
@@ -51,8 +51,7 @@ def our_bases(cls: type) -> list[type]:
 
 def declared_in(cls: type) -> dict[str, None]:
     """Return the attributes and methods that the body of ``cls`` declares, in their order."""
-    documented = attribute_docs(cls.__module__, cls.__qualname__)
-    return dict.fromkeys([*inspect.get_annotations(cls), *documented, *vars(cls)])
+    return dict.fromkeys([*inspect.get_annotations(cls), *field_docs(cls), *vars(cls)])
 
 
 class Entries:
@@ -70,7 +69,7 @@ class Entries:
             entry = self._variable(own, value, ast.unparse(meaning), home[0], text)
         elif isinstance(value, type):
             text = members.description if (members := members_of(value)) else own_text(value)
-            entry = self._class(own, value, text)
+            entry = self._class(own, value, without_fields(text))
         else:
             entry = directive("function", own + self._signature(value), text := own_text(value))
         if not text:
@@ -92,7 +91,7 @@ class Entries:
 
     def _member(self, cls: type, name: str, prefix: str) -> str:
         owners = [base for base in our_bases(cls) if name in declared_in(base)]
-        texts = (attribute_docs(one.__module__, one.__qualname__).get(name) for one in owners)
+        texts = (field_docs(one).get(name) for one in owners)
         value, head = inspect.getattr_static(cls, name, None), prefix + name
         function = getattr(value, "__func__", value)
         if isinstance(value, property | functools.cached_property):

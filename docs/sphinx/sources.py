@@ -2,6 +2,7 @@
 
 import ast
 import inspect
+import re
 from collections.abc import Collection
 from functools import cache
 from importlib import import_module
@@ -10,6 +11,8 @@ from sphinx.pycode import ModuleAnalyzer
 
 Home = tuple[str, str]
 """The module that defines a name, and the name there."""
+
+_FIELDS = r"\n\nAttributes:((?:\n    .*)+)"
 
 
 def is_ours(module: str) -> bool:
@@ -57,3 +60,17 @@ def attribute_docs(module: str, owner: str = "") -> dict[str, str]:
     """Return the docstrings that follow the assignments of a module, or of its class ``owner``."""
     found = ModuleAnalyzer.for_module(module).find_attr_docs()
     return {name: "\n".join(lines).strip() for (of, name), lines in found.items() if of == owner}
+
+
+def without_fields(text: str) -> str:
+    """Return a class's docstring without its ``Attributes:``, which get entries of their own."""
+    return re.sub(_FIELDS, "", text)
+
+
+def field_docs(cls: type) -> dict[str, str]:
+    """Return the text of each attribute that ``cls`` documents itself. That of a public field is
+    under ``Attributes:`` in the docstring of the class, where ``help()`` shows it."""
+    section = re.search(_FIELDS, inspect.cleandoc(cls.__doc__ or ""))
+    found = re.findall(r"(?m)^    (\w+): (.*(?:\n     .*)*)", section[1] if section else "")
+    listed = {name: " ".join(text.split()) for name, text in found}
+    return attribute_docs(cls.__module__, cls.__qualname__) | listed

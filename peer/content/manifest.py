@@ -42,6 +42,7 @@ from peer.content.pieces import HASH_BYTES, PieceMap
 from peer.limits import ManifestLimits
 from tracker_raft.errors import BadRequest, TooLarge
 from tracker_raft.protocol.commands import check_int
+from tracker_raft.support.as_json import AsJson, json_ready
 from tracker_raft.support.checks import is_plain_path
 from tracker_raft.support.structs import dataclass
 
@@ -51,15 +52,28 @@ _KEYS = ("format", "kind", "piece_bytes", "files", "directories", "links")
 
 
 class Kind(StrEnum):
-    """Whether a version is one file or a directory."""
+    """Whether a version is one file or a directory.
+
+    Attributes:
+        FILE: The version is a single file.
+        TREE: The version is a directory.
+    """
 
     FILE = "file"
     TREE = "tree"
 
 
 @dataclass(frozen=True, slots=True)
-class FileEntry:
-    """One file. ``hashes`` joins the 32-byte SHA-256 hashes of its pieces."""
+class FileEntry(AsJson):
+    """One file of a version.
+
+    Attributes:
+        path: The path inside the directory, with ``/`` between its segments. It is empty if the
+            version is a single file.
+        size: The size of the file, in bytes.
+        executable: Whether the file is executable.
+        hashes: The SHA-256 hashes of the file's pieces, joined in their order. Each has 32 bytes.
+    """
 
     path: str
     size: int
@@ -68,17 +82,33 @@ class FileEntry:
 
 
 @dataclass(frozen=True, slots=True)
-class Symlink:
-    """A symbolic link. Its target is not part of the content."""
+class Symlink(AsJson):
+    """A symbolic link. Its target is not part of the content.
+
+    Attributes:
+        path: The path of the symlink inside the directory.
+        target: The path that the symlink points to.
+    """
 
     path: str
     target: str
 
 
 @dataclass(frozen=True)
-class Manifest:
+class Manifest(AsJson):
     """The description of one content. The constructor raises :class:`BadRequest` for an invalid
-    one."""
+    one.
+
+    Attributes:
+        kind: Whether the content is a single file or a directory.
+        piece_bytes: The size of a piece, in bytes. The last piece of each file may be shorter.
+        files: The files, sorted by path.
+        directories: The paths of the empty directories. The others follow from the paths inside
+            them.
+        links: The symlinks.
+        pieces: The map from piece numbers, which run through all files in order, to positions in
+            the files.
+    """
 
     kind: Kind
     piece_bytes: int
@@ -86,8 +116,6 @@ class Manifest:
     directories: tuple[str, ...] = ()
     links: tuple[Symlink, ...] = ()
     pieces: PieceMap = field(init=False, compare=False, repr=False)
-    """The map from piece numbers, which run through all files in order, to positions in the
-    files."""
 
     def __post_init__(self) -> None:
         _check_shape(self)
@@ -115,6 +143,12 @@ class Manifest:
         _check_files(changed, piece_bytes)
         made._complete()
         return made
+
+    def to_dict(self) -> dict[str, Any]:
+        """Return the fields as data that ``json.dumps`` takes, with the hashes as hexadecimal
+        digits. It leaves out :attr:`pieces`, which follows from the others."""
+        names = "kind", "piece_bytes", "files", "directories", "links"
+        return {name: json_ready(getattr(self, name)) for name in names}
 
     def _complete(self) -> None:
         for link in self.links:

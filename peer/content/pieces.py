@@ -18,26 +18,38 @@ HASH_BYTES = 32
 
 
 class Span(NamedTuple):
-    """One piece and its position."""
+    """One piece and its position.
+
+    Attributes:
+        piece: The number of the piece in the whole content, from 0.
+        file: The index of the piece's file in ``manifest.files``.
+        piece_of_file: The number of the piece in its file, from 0.
+        offset: The offset of the piece from the start of its file, in bytes.
+        length: The size of the piece, in bytes.
+    """
 
     piece: int
     file: int
-    """The index of the piece's file in ``manifest.files``."""
     piece_of_file: int
     offset: int
-    """The offset of the piece from the start of its file, in bytes."""
     length: int
 
 
 @dataclass(frozen=True, slots=True, order=True)
 class Run:
-    """Consecutive pieces, requested together."""
+    """Consecutive pieces, requested together.
+
+    Attributes:
+        first: The number of the first piece.
+        count: The number of pieces.
+    """
 
     first: int
     count: int
 
     @property
     def end(self) -> int:
+        """The number of the first piece after the run."""
         return self.first + self.count
 
     def __str__(self) -> str:
@@ -46,7 +58,13 @@ class Run:
 
 class PieceMap:
     """Maps each piece of a content to its position in a file. ``sizes`` has the files' sizes, in
-    order."""
+    order.
+
+    Attributes:
+        piece_bytes: The size of a piece, in bytes. The last piece of each file may be shorter.
+        size: The size of all files together, in bytes.
+        count: The number of pieces in all files.
+    """
 
     def __init__(self, sizes: Sequence[int], piece_bytes: int) -> None:
         self.piece_bytes = piece_bytes

@@ -23,6 +23,7 @@ from peer.transfer.download.request import FetchRequest
 from tracker_raft.errors import P2PError
 from tracker_raft.protocol.commands import FileRecord
 from tracker_raft.protocol.name_patterns import NamePattern
+from tracker_raft.support.as_json import AsJson
 from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system.cancel import interrupted_by, interrupting
 
@@ -33,15 +34,18 @@ NOT_SERVED: Final = "nobody serves it"
 
 
 @dataclass(frozen=True, slots=True)
-class FoundFile:
-    """An entry of a folder that a search has found."""
+class FoundFile(AsJson):
+    """An entry of a folder that a search has found.
+
+    Attributes:
+        record: The version of the folder.
+        path: The path of the entry inside the folder.
+        size: The size of a file, in bytes. It is None for a symlink or an empty directory.
+    """
 
     record: FileRecord
-    """The version of the folder."""
     path: str
-    """The path of the entry inside the folder."""
     size: int | None
-    """The size of a file. It is None for a symlink or an empty directory."""
 
     @property
     def include(self) -> str:
@@ -50,13 +54,16 @@ class FoundFile:
 
 
 @dataclass(frozen=True, slots=True)
-class FoundFiles:
-    """The result of a search inside folders."""
+class FoundFiles(AsJson):
+    """The result of a search inside folders.
+
+    Attributes:
+        files: The entries that match, by folder and path.
+        unread: Each folder that could not be searched, with the reason.
+    """
 
     files: tuple[FoundFile, ...]
-    """The entries that match, by folder and path."""
     unread: tuple[tuple[FileRecord, str], ...]
-    """Each folder that could not be searched, with the reason."""
 
 
 def search(

@@ -120,10 +120,14 @@ class FileObject(SeekableFile):
 
 
 class VersionFile(io.BufferedReader):
-    """A read-only binary file of a version."""
+    """A read-only binary file of a version.
+
+    Attributes:
+        record: The version that the file belongs to. None means that no name is known for its
+            content id.
+    """
 
     record: FileRecord | None = None
-    """The version that the file belongs to. None means that no name is known for its content id."""
 
 
 def buffered(file: SeekableFile) -> VersionFile:

@@ -25,6 +25,9 @@ class AsyncTrackerClient(Wrapper[TrackerClient]):
     Cancelling a task ends its call, but a cancelled write may still have happened. The calls for
     operators are on :attr:`blocking`. ``docs/library.md`` is the guide.
 
+    Attributes:
+        blocking: The blocking object. Use it in threads, and for the calls that this class lacks.
+
     Example:
         >>> async with AsyncTrackerClient(["127.0.0.1:7000"]) as client:
         ...     print((await client.lookup("models/a")).version)

@@ -16,17 +16,21 @@ from tracker_raft.support.structs import dataclass
 
 @dataclass(frozen=True, slots=True)
 class Page(AsJson):
-    """One page of a listing, sorted by name. ``more`` says whether further pages follow.
+    """One page of a listing, sorted by name.
 
     Iterating gives the ``files`` of this page only; :meth:`TrackerClient.files` reads all pages.
     ``len()`` counts them, and an empty page is false.
+
+    Attributes:
+        files: The record of the newest version of each name on this page.
+        more: Whether further pages follow.
+        index: The log index that the page reflects. A watch from the next index reports all later
+            changes.
     """
 
     files: tuple[FileRecord, ...]
     more: bool
     index: int = 0
-    """The log index that the page reflects. A watch from the next index reports all later
-    changes."""
 
     def __iter__(self) -> Iterator[FileRecord]:
         return iter(self.files)
@@ -57,14 +61,18 @@ class PeerPage(AsJson):
 
     Iterating gives the ``peers`` of this page only. ``len()`` counts them, and an empty page is
     false.
+
+    Attributes:
+        peers: The peers on this page.
+        total: The number of all peers in the swarm.
+        zone: The zone whose peers come first. It is empty unless the tracker has sorted them so.
+        only_peer: The id of that zone's peer, if it has only one in all swarms.
     """
 
     peers: tuple[PeerRecord, ...] = field(metadata=sent_as(read=_valid_peers))
     total: int
     zone: str = field(default="", metadata=sent_as(read=_text_or_empty))
-    """The zone whose peers come first. It is empty unless the tracker has sorted them so."""
     only_peer: str = field(default="", metadata=sent_as(read=_text_or_empty))
-    """The id of that zone's peer, if it has only one in all swarms."""
 
     def __iter__(self) -> Iterator[PeerRecord]:
         return iter(self.peers)

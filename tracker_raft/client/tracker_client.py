@@ -224,6 +224,10 @@ class TrackerClient(SwarmCalls, OtherCalls):
         random: The source of random back-off times, for tests.
         clock: A monotonic clock in seconds, for tests.
 
+    Attributes:
+        config: The time-outs and retries of this client.
+        identity: The credentials of this client. None means that it connects without TLS.
+
     Raises:
         BadRequest: An argument is invalid, or no trackers are known.
         NotFound: ``identity`` has no credentials.
@@ -236,7 +240,6 @@ class TrackerClient(SwarmCalls, OtherCalls):
     """
 
     config: ClientConfig
-    """The time-outs and retries of this client."""
     identity: Credentials | None
     tickets: Tickets | None
     if not TYPE_CHECKING:  # the classes of the calls declare their types
@@ -273,7 +276,6 @@ class TrackerClient(SwarmCalls, OtherCalls):
         given = addresses_among(trackers_meant(trackers, meant), _log.warning)
         self._follows_saved = trackers is None and (meant.trackers_are_saved or not meant.trackers)
         self.identity = identity or meant.credentials_for(given)
-        """The credentials of this client. None means that it connects without TLS."""
         tls = None if self.identity is None else TlsClient(self.identity)
         self._requester = Requester(
             given, self.config, random or random_module.Random(), clock, tls

@@ -5,22 +5,35 @@ from typing import Literal, NotRequired, TypedDict
 
 
 class MemberStatus(TypedDict):
-    """One member of the cluster, as the answering tracker knows it."""
+    """One member of the cluster, as the answering tracker knows it.
+
+    Attributes:
+        node: The id of the member.
+        incarnation: A number that tells this member from earlier ones with the same id.
+        votes: Whether the member votes. If not, it only receives the log so far.
+        raft: Its address for other trackers.
+        endpoint: Its address for clients.
+        behind: The number of log entries that it lacks. It is None unless the leader answers.
+    """
 
     node: str
     incarnation: int
-    """Tells this member from earlier ones with the same id."""
     votes: bool
     raft: str
-    """Its address for other trackers."""
     endpoint: str
-    """Its address for clients."""
     behind: int | None
-    """The log entries that it lacks. Only the leader knows them."""
 
 
 class LastElection(TypedDict):
-    """The last election that a tracker knows of."""
+    """The last election that a tracker knows of.
+
+    Attributes:
+        term: The Raft term that the election began.
+        leader: The id of the tracker that won.
+        reason: Why the election took place, as a key of :attr:`LeaderChanges.reasons`. None means
+            that no reason is known.
+        ago_ms: The milliseconds since this tracker learned the result, or None if that is unknown.
+    """
 
     term: int
     leader: str
@@ -29,40 +42,57 @@ class LastElection(TypedDict):
 
 
 class LeaderChanges(TypedDict):
-    """The changes of the leader since a tracker started."""
+    """The changes of the leader since a tracker started.
+
+    Attributes:
+        total: The number of all changes.
+        recent: The number of changes in the last 15 minutes.
+        reasons: The number of changes by reason. The former leader was ``silent`` for a time-out,
+            its process was ``gone``, it has ``stepped_down``, or it has ``handed_over`` its
+            leadership. ``no_leader`` means that there was none before, and ``unknown`` that this
+            tracker noticed nothing until the new leader wrote.
+        flapping: Whether at least four of the recent changes were not planned transfers.
+    """
 
     total: int
     recent: int
-    """Those of the last 15 minutes."""
     reasons: dict[str, int]
-    """The number of changes by reason."""
     flapping: bool
-    """Whether four or more recent changes were no planned transfers."""
 
 
 class RolloverStatus(TypedDict):
-    """The progress of replacing the certificate authorities."""
+    """The progress of replacing the certificate authorities.
+
+    Attributes:
+        id: The id of the trackers' new authority.
+        lacking: The trackers that do not have it yet.
+        ends_ms: The milliseconds until the earlier authorities end. It is None until all trackers
+            have the new one.
+        clients: The number of clients whose certificates are from the earlier authorities. It is
+            None until all trackers have the new one.
+    """
 
     id: str
-    """The new authority of the trackers."""
     lacking: tuple[str, ...]
-    """The trackers that do not have it yet."""
     ends_ms: int | None
-    """The time until the earlier authorities end, once all trackers have the new one."""
     clients: int | None
-    """The clients whose certificates are from the earlier authorities, from then on."""
 
 
 class AuthorityStatus(TypedDict):
-    """The certificate authority of the trackers."""
+    """The certificate authority of the trackers.
+
+    Attributes:
+        id: The SHA-256 of the authority's certificate, in hexadecimal digits.
+        ends: The end of its validity, in ISO 8601.
+        earlier: The number of earlier authorities that are still accepted.
+        rollover: The progress of replacing the authorities. It is None unless they are being
+            replaced.
+    """
 
     id: str
     ends: str
-    """The end of its validity, in ISO 8601."""
     earlier: int
-    """The number of earlier authorities that are still accepted."""
     rollover: RolloverStatus | None
-    """None unless the authorities are being replaced."""
 
 
 class TrackerStatus(TypedDict):
@@ -70,113 +100,143 @@ class TrackerStatus(TypedDict):
 
     Trackers of older releases lack the keys that are marked ``NotRequired``. Read those with
     ``get`` during an upgrade.
+
+    Attributes:
+        node: The id of this tracker.
+        cluster: The id of its cluster.
+        role: Its role in Raft. A candidate is asking for votes.
+        leader: The id of the tracker that this one takes for the leader, or None if it knows none.
+        term: The newest Raft term that it knows. Each election raises the term.
+        commit: The index of the last log entry that it knows to be committed.
+        applied: The index of the last log entry that it has applied.
+        state_hash: The hash of its state at that index.
+        software: Its release, such as ``0.9.0``.
+        supports: The oldest and the newest cluster version that it can run.
+        cluster_version: The version of the cluster, which decides the operations that it allows. It
+            never decreases.
+        endpoint: Its address for clients.
+        raft: Its address for other trackers.
+        http: Its address for metrics and health, or None if it serves no HTTP.
+        pid: The id of its process.
+        boot: The id of this run. It changes when the tracker restarts.
+        uptime_s: The seconds since it started.
+        clock_ms: Its Unix time, in milliseconds.
+        files: The number of names.
+        versions: The number of versions of all names.
+        contents: The number of contents that at least one peer serves.
+        leases: The number of peers with a lease.
+        memberships: The sum of the peers in all swarms.
+        sessions: The number of request sessions.
+        members: The members of the cluster.
+        members_index: The index of the log entry that set these members, or 0 if none did.
+        members_settled: Whether that entry is committed.
+        history: A mark of the founding that this tracker's log goes back to. It is None before the
+            first commit, and empty if a release before 0.10.0 has founded the cluster.
+        joining: Whether this tracker waits to become a member.
+        votes: Whether this tracker votes.
+        birth: The storage id of a joining tracker, or its fingerprint for a member.
+        links: The trackers that it is connected to.
+        tls_links: Those that it reaches with TLS.
+        refused: The trackers that it refuses, each with the reason.
+        alone_ms: For how many milliseconds it has had no connection to any tracker. None means that
+            it is not alone.
+        behind: The number of log entries that each other tracker lacks, by its id. It is None
+            unless this tracker leads.
+        election: The last election, or None if it knows of none.
+        leader_changes: How often the leader has changed since this tracker started.
+        leader_silent_ms: The milliseconds since the leader's last message. It is 0 on the leader,
+            and None without one.
+        election_timeout_ms: The election time-out in force, in milliseconds. It grows while the
+            machine is slow.
+        election_timeout_set_ms: The election time-out that is configured, in milliseconds.
+        late_ms: The typical delay of its loop or of the leader's messages, in milliseconds.
+        snapshot: The index of the last log entry in its snapshot, or 0 if it has no snapshot.
+        log_entries: The number of entries in its log.
+        log_bytes: The disk space that its log takes, in bytes.
+        journal_syncs: How often it has synced its log to disk since it started.
+        sync_ms: How many milliseconds a sync of the disk may take.
+        backup_made_s: The Unix time of the cluster's last backup, in seconds, or 0 if none is
+            known.
+        disk_full: Whether its disk is full. It then accepts no writes and does not lead.
+        disk_hangs_ms: How many milliseconds the running sync has taken if the disk hangs, and
+            otherwise 0.
+        lacks_descriptors: Whether it has run out of file descriptors, with the same effect as a
+            full disk.
+        open_files_max: The limit on the open files of its process.
+        clients_max: The most connections of clients that it accepts, which follows from that limit.
+        failures: The number of internal failures, by the part of the program where they happened.
+        identity: Whether clients need a certificate: ``off`` for a cluster without an identity,
+            ``offered`` while it accepts clients with and without one, and otherwise ``required``.
+        clear_clients: While identity is offered: up to 16 addresses of clients without TLS.
+        certificate_ends: The end of its certificate, in ISO 8601, or None if the cluster has no
+            identity.
+        certificate_key: The id of its key, or None if the cluster has no identity.
+        authorities: The certificate authority of the trackers, or None if the cluster has no
+            identity.
     """
 
     node: str
-    """The id of this tracker."""
     cluster: str
-    """The id of its cluster."""
     role: Literal["leader", "follower", "candidate"]
     leader: str | None
-    """The tracker that this one takes for the leader."""
     term: int
     commit: int
-    """The index of the last log entry that it knows to be committed."""
     applied: int
-    """The index of the last log entry that it has applied."""
     state_hash: str
-    """The hash of its state at that index."""
     software: NotRequired[str]
-    """Its release."""
     supports: NotRequired[tuple[int, int]]
-    """The oldest and the newest cluster version that it can run."""
     cluster_version: NotRequired[int]
 
     endpoint: str
-    """Its address for clients."""
     raft: str
-    """Its address for other trackers."""
     http: NotRequired[str | None]
-    """Its address for metrics and health."""
     pid: int
     boot: str
-    """The id of this run."""
     uptime_s: float
     clock_ms: NotRequired[int]
-    """Its Unix time."""
 
     files: int
-    """The number of names."""
     versions: int
     contents: int
-    """The number of contents that at least one peer serves."""
     leases: int
-    """The number of peers with a lease."""
     memberships: int
-    """The sum of the peers in all swarms."""
     sessions: int
-    """The number of request sessions."""
 
     members: NotRequired[tuple[MemberStatus, ...]]
     members_index: NotRequired[int]
-    """The log entry that set these members, or 0."""
     members_settled: NotRequired[bool]
-    """Whether that entry is committed."""
     history: NotRequired[str | None]
-    """Names the founding that this tracker's log goes back to. It is None before the first commit,
-    and empty if a release before 0.10.0 has founded the cluster."""
     joining: NotRequired[bool]
-    """Whether this tracker waits to become a member."""
     votes: NotRequired[bool]
     birth: NotRequired[str]
-    """The storage id of a joining tracker, or its fingerprint for a member."""
     links: tuple[str, ...]
-    """The trackers that it is connected to."""
     tls_links: NotRequired[tuple[str, ...]]
-    """Those that it reaches with TLS."""
     refused: dict[str, str]
-    """The trackers that it refuses, each with the reason."""
     alone_ms: NotRequired[int | None]
-    """How long it has had no connection at all."""
     behind: dict[str, int] | None
-    """On the leader: the log entries that each other tracker lacks."""
 
     election: LastElection | None
     leader_changes: NotRequired[LeaderChanges]
     leader_silent_ms: int | None
-    """The time since the leader's last message. It is 0 on the leader, and None without one."""
     election_timeout_ms: int
-    """The election time-out in force, which grows while the machine is slow."""
     election_timeout_set_ms: NotRequired[int]
-    """The election time-out that is configured."""
     late_ms: NotRequired[int]
-    """The typical delay of its loop or of the leader's messages."""
 
     snapshot: int
-    """The last log entry in its snapshot, or 0."""
     log_entries: int
     log_bytes: int
     journal_syncs: int
     sync_ms: NotRequired[int]
-    """How long a sync of the disk may take."""
     backup_made_s: NotRequired[int]
-    """The Unix time of the cluster's last backup, or 0."""
     disk_full: bool
-    """Whether its disk is full. It then accepts no writes and does not lead."""
     disk_hangs_ms: NotRequired[int]
-    """How long the running sync has taken if the disk hangs, and otherwise 0."""
     lacks_descriptors: NotRequired[bool]
-    """Whether it has run out of file descriptors, with the same effect as a full disk."""
     open_files_max: NotRequired[int]
     clients_max: NotRequired[int]
     failures: NotRequired[dict[str, int]]
-    """The number of internal failures, by the part of the program where they happened."""
 
     identity: NotRequired[Literal["off", "offered", "required"]]
     clear_clients: NotRequired[tuple[str, ...]]
-    """While identity is offered: up to 16 addresses of clients without TLS."""
     certificate_ends: NotRequired[str | None]
-    """The end of its certificate, in ISO 8601. This key and the next two are None without
-    identity."""
     certificate_key: NotRequired[str | None]
     authorities: NotRequired[AuthorityStatus | None]

@@ -32,7 +32,11 @@ os.execv(sys.argv[2], sys.argv[2:])
 
 class CommandProcess:
     """A subprocess that runs one command, whose JSON results can be read. It is a context manager
-    that ends the process."""
+    that ends the process.
+
+    Attributes:
+        label: The name of the process in error messages, and in the names of its output files.
+    """
 
     def __init__(
         self,
@@ -60,10 +64,12 @@ class CommandProcess:
 
     @property
     def running(self) -> bool:
+        """Whether the process still runs."""
         return self.exit_status is None
 
     @property
     def pid(self) -> int:
+        """The id of the process."""
         return self._process.pid
 
     @property

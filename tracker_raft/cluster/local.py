@@ -119,6 +119,9 @@ class Cluster:
     Reports and waits include guests, and a guest may lead. Faults never hit one: a fault of
     ``"leader"`` first moves the leadership from a guest to a tracker of this cluster.
 
+    Attributes:
+        data_dir: The directory that has the data of all trackers.
+
     Example:
         >>> with Cluster.up(3) as cluster:
         ...     print(cluster.endpoints, cluster.leader())

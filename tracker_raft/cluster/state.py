@@ -26,6 +26,7 @@ from typing import TYPE_CHECKING, Any
 
 from tracker_raft.config import NODE_ID, Address
 from tracker_raft.errors import BadRequest, Damaged, LocalError
+from tracker_raft.support.as_json import AsJson
 from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system.own_files import (
     make_directories,
@@ -64,23 +65,34 @@ def read_json(path: Path) -> dict[str, Any] | None:
 
 
 @dataclass(frozen=True, slots=True)
-class NodePlace:
-    """The addresses of one node: for clients, and for the other nodes."""
+class NodePlace(AsJson):
+    """The addresses of one node: for clients, and for the other nodes.
+
+    Attributes:
+        node: The id of the tracker.
+        endpoint: Its address for clients.
+        raft: Its address for the other trackers.
+        joined: Whether the node was added to a running cluster, instead of being a founding member.
+    """
 
     node: str
     endpoint: Address
     raft: Address
     joined: bool = False
-    """Whether the node was added to a running cluster, instead of being a founding member."""
 
 
 @dataclass(frozen=True, slots=True)
-class Layout:
-    """The description of a cluster: its name and its nodes in order."""
+class Layout(AsJson):
+    """The description of a cluster: its name and its nodes in order.
+
+    Attributes:
+        cluster: The name of the cluster.
+        created: Time of creation in ISO 8601 and UTC.
+        nodes: The ids and addresses of its trackers.
+    """
 
     cluster: str
     created: str
-    """Time of creation in ISO 8601 and UTC."""
     nodes: tuple[NodePlace, ...]
 
     @property
@@ -90,6 +102,7 @@ class Layout:
 
     @property
     def ids(self) -> tuple[str, ...]:
+        """The ids of the trackers, in order."""
         return tuple(place.node for place in self.nodes)
 
     def save(self, data_dir: Path) -> None:

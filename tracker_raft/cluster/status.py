@@ -23,6 +23,7 @@ from tracker_raft.errors import P2PError
 from tracker_raft.identity import own_clusters
 from tracker_raft.identity.credentials import Credentials
 from tracker_raft.settings import NO_IDENTITY, Settings
+from tracker_raft.support.as_json import AsJson
 from tracker_raft.support.output.hints import quoted_command
 from tracker_raft.support.structs import dataclass
 from tracker_raft.versions import OLDEST
@@ -68,38 +69,48 @@ def _reason(error: P2PError) -> str:
 
 
 @dataclass(frozen=True, slots=True)
-class NodeReport:
-    """The state of one node at one time: its process, and its status if it answered."""
+class NodeReport(AsJson):
+    """The state of one node at one time: its process, and its status if it answered.
+
+    Attributes:
+        place: The node's id and addresses.
+        pid: The node's process id, or None if it does not run or is unreachable.
+        paused: Whether the node's process is stopped, as by :meth:`Cluster.pause`.
+        said: The node's reply to ``status``, or None if it did not answer.
+        problem: The reason why the node did not answer, or None if there is none to give.
+        shut_out: The reason why the leader refuses this node, although it runs and answers. It is
+            None if the leader does not refuse it.
+        linked_with: The members that are connected to this tracker. It is set only for a remote
+            tracker that did not answer.
+        is_guest: Whether this member of a local cluster was started by somebody else, as a test's
+            ``TrackerNode`` is. The cluster only asks it, and never signals it.
+        has_endpoint: Whether its address for clients is known. If not, ``place`` has its Raft
+            address there.
+    """
 
     place: NodePlace
     pid: int | None
-    """The node's process id, or None if it does not run or is unreachable."""
     paused: bool = False
     said: Mapping[str, Any] | None = None
-    """The node's reply to ``status``, or None if it did not answer."""
     problem: str | None = None
-    """The reason why the node did not answer."""
     shut_out: str | None = None
-    """The reason why the leader refuses this node, although it runs and answers."""
     linked_with: tuple[str, ...] = ()
-    """The members that are connected to this tracker. It is set only for a remote tracker that did
-    not answer."""
     is_guest: bool = False
-    """Whether this member of a local cluster was started by somebody else, as a test's
-    ``TrackerNode`` is. The cluster only asks it, and never signals it."""
     has_endpoint: bool = True
-    """Whether its address for clients is known. If not, ``place`` has its Raft address there."""
 
     @property
     def node(self) -> str:
+        """The id of the node."""
         return self.place.node
 
     @property
     def alive(self) -> bool:
+        """Whether the node's process runs, or other members are connected to it."""
         return self.pid is not None or bool(self.linked_with)
 
     @property
     def reachable(self) -> bool:
+        """Whether the node has answered."""
         return self.said is not None
 
     @property

@@ -23,13 +23,18 @@ _EXAMPLE: Final = '[switch."models/a@stable"] with command = "./reload.sh"'
 
 @dataclass(frozen=True, slots=True)
 class NameCommand:
-    """The switch command and time limit for one name, from a table ``[switch.NAME]``. None leaves a
-    value to the next less specific setting."""
+    """The switch command and time limit for one name, from a table ``[switch.NAME]``.
+
+    Attributes:
+        name: The reference that these settings apply to. A bare name stands for all its references.
+        command: The shell command to run when the name switches. False means that none runs, and
+            None leaves it to the next less specific setting.
+        timeout_s: The time limit of the command, in seconds. None leaves it to the next less
+            specific setting.
+    """
 
     name: str
-    """The reference that these settings apply to. A bare name stands for all its references."""
     command: str | Literal[False] | None = field(default=None, repr=False)
-    """The shell command to run when the name switches. False means that none runs."""
     timeout_s: float | None = None
 
 

@@ -121,7 +121,11 @@ def _certificate_in(place: Path) -> _Certificate:
 
 class Credentials:
     """The private key and the certificates with which a process proves its identity. Any thread may
-    use them."""
+    use them.
+
+    Attributes:
+        directory: The directory that has the key and the certificates.
+    """
 
     def __init__(self, directory: Path) -> None:
         """Load the directory. Raises :class:`NotFound` if it has no certificate,

@@ -16,12 +16,17 @@ FILE_NAME: Final = "trust.txt"
 
 
 class SignerTrust(StrEnum):
-    """Whose signatures a host accepts."""
+    """Whose signatures a host accepts.
+
+    Attributes:
+        PINNED: The host accepts the first signer of each name, and the keys that its user has
+            admitted.
+        CLUSTER: The host accepts every publisher whom the cluster admits, as well as the pinned
+            signers.
+    """
 
     PINNED = "pinned"
-    """The host accepts the first signer of each name, and the keys that its user has admitted."""
     CLUSTER = "cluster"
-    """The host accepts every publisher whom the cluster admits, as well as the pinned signers."""
 
     @classmethod
     def parse(cls, text: object) -> SignerTrust:

@@ -38,33 +38,42 @@ def _url_or_empty(value: object) -> str:
 
 @dataclass(frozen=True, slots=True)
 class OriginState(AsJson):
-    """A name that has an origin and is not published yet."""
+    """A name that has an origin and is not published yet.
+
+    Attributes:
+        name: The name that has the origin.
+        url: The URL of the origin.
+        sha256: The expected SHA-256 of the file at the origin. It is empty if not known.
+        reason: Why the last peer could not read the origin. It is empty if there was no failure.
+        draft: The provisional content id under which peers exchange the origin's pieces. It is
+            empty until somebody has read something.
+        readers: How many parts all peers together may read from the origin at a time.
+        bytes_s: The limit on the rate at which all peers together read the origin, in bytes per
+            second. 0 means no limit.
+        manifest_bytes: The size of the draft's manifest, in bytes. It is 0 until there is a draft.
+        size: The total bytes of all files at the origin.
+        pieces: The number of pieces in all files at the origin. It is 0 until there is a draft.
+        part_pieces: The number of pieces in each part except the last. A part is what one peer
+            claims to read.
+        in_order: Whether the origin serves no byte ranges, so that one peer reads all of it.
+        known: The number of pieces that were read from the origin so far.
+        meta: The metadata that the version gets.
+    """
 
     name: str = field(metadata=sent_as(read=check_name))
     url: str = field(metadata=sent_as(read=_url_or_empty))
     sha256: bytes
-    """The expected SHA-256 of the file at the origin. It is empty if not known."""
     reason: str
-    """Why the last peer could not read the origin. It is empty if there was no failure."""
     draft: bytes
-    """The provisional content id under which peers exchange the origin's pieces. It is empty until
-    somebody has read something."""
     readers: int
-    """How many parts all peers together may read from the origin at a time."""
     bytes_s: int
-    """The limit on the rate at which all peers together read the origin. 0 means no limit."""
     manifest_bytes: int
     size: int
-    """The total bytes of all files at the origin."""
     pieces: int
     part_pieces: int
-    """The number of pieces in each part except the last. A part is what one peer claims to read."""
     in_order: bool
-    """Whether the origin serves no byte ranges, so that one peer reads all of it."""
     known: int
-    """The number of pieces that were read from the origin so far."""
     meta: Mapping[str, str] = field(default=NO_META, metadata=sent_as(read=checked_meta))
-    """The metadata that the version gets."""
 
 
 def _parts_of(rows: Iterable[tuple[object, bytes]]) -> tuple[tuple[int, bytes], ...]:

@@ -50,15 +50,22 @@ _DESCRIBED_BYTES: Final = VALUE_BYTES + DESCRIBED * HASH_BYTES
 
 
 class NewFile(NamedTuple):
-    """One file to publish; the fields are those of :class:`Publish`.
+    """One file to publish with :meth:`TrackerClient.publish_many`.
 
-    ``owner`` and ``group`` are reserved: they have no effect until there is authentication.
+    Attributes:
+        name: The name, without a tag or version.
+        content: The content id, as 32 bytes.
+        size: The size of all files of the content together, in bytes.
+        manifest_bytes: The size of the encoded manifest, in bytes.
+        piece_bytes: The size of a piece, in bytes.
+        owner: A text that the record shows. It grants nothing.
+        group: A text that the record shows. It grants nothing.
+        replace: Whether to publish a new version if the name already has another content id.
     """
 
     name: str
     content: bytes
     size: int
-    """Bytes of all files of the content together."""
     manifest_bytes: int
     piece_bytes: int
     owner: str = ""

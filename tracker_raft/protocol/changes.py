@@ -52,31 +52,38 @@ def place_of(value: object) -> Place:
 
 @dataclass(frozen=True, slots=True)
 class Change(AsJson):
-    """The effect of one operation on one name."""
+    """The effect of one operation on one name.
+
+    Attributes:
+        index: The index of the log entry that has the operation. It is the same on every tracker.
+        position: The position of the operation in that entry, which can hold several.
+        kind: What happened. ``published``: a new name got its first version. ``replaced``: a name
+            got its next version. ``version_removed``: one of several versions was removed.
+            ``removed``: the name was removed. ``tagged``: :attr:`tag` now refers to this version.
+            ``untagged``: the tag was removed. Removing a version removes its tags.
+        file: The record of the version that was published, removed, tagged or untagged. If all
+            versions were removed together, it is that of the newest.
+        newest: The number of the name's newest version after the change, or 0 if the name was
+            removed.
+        dropped: The number of the version that was dropped because the name had more versions than
+            are kept, or 0 for none. If several were dropped, this is the newest.
+        tag: The tag, for ``tagged`` and ``untagged``. It is empty for the other kinds.
+        also_dropped: The other versions dropped, oldest first. There are some after the retention
+            policy was lowered.
+    """
 
     index: int
     position: int
     kind: ChangeKind
-    """The kind of change. ``published``: version 1 of a new name. ``replaced``: the next version of
-    a name. ``version_removed``: one of several versions was removed. ``removed``: the name was
-    removed. ``tagged``: :attr:`tag` now refers to this version. ``untagged``: the tag was removed.
-    Removing a version removes its tags."""
     file: FileRecord
-    """The version that was published, removed, tagged or untagged. The newest one, if all versions
-    were removed together."""
     newest: int
-    """The newest version of the name after the change; 0 when the name is removed."""
     dropped: int
-    """The version that was dropped because the name had more versions than are kept, or 0 for none.
-    If several were dropped, this is the newest."""
     tag: str = ""
-    """The tag, for ``tagged`` and ``untagged``."""
     also_dropped: tuple[int, ...] = ()
-    """The other versions dropped, oldest first. There are some after the retention policy was
-    lowered."""
 
     @property
     def place(self) -> Place:
+        """The position of the change in the log: its ``index`` and ``position``."""
         return self.index, self.position
 
     @property

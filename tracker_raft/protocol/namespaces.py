@@ -30,14 +30,17 @@ from tracker_raft.protocol.roles import PUBLISHER, READER
 
 class NamespaceRole(StrEnum):
     """The role of a key in a namespace. It grants no more than the key's certificate allows in the
-    cluster. Each role has the rights of those before it."""
+    cluster. Each role has the rights of those before it.
+
+    Attributes:
+        READER: A reader may see the names even while the namespace is closed.
+        PUBLISHER: A publisher may also publish, tag and remove names.
+        OWNER: An owner may also give roles to others, and dissolve the namespace.
+    """
 
     READER = "reader"
-    """A reader may see the names even while the namespace is closed."""
     PUBLISHER = "publisher"
-    """A publisher may also publish, tag and remove names."""
     OWNER = "owner"
-    """An owner may also give roles to others, and dissolve the namespace."""
 
 
 def namespace_of(name: str) -> str:

@@ -28,14 +28,19 @@ ID_CHARS: Final = 16
 
 
 class Level(StrEnum):
-    """How fresh a read is."""
+    """How fresh a read is.
+
+    Attributes:
+        LINEARIZABLE: Reflects every operation acknowledged before the read was sent; probes a
+            majority.
+        SESSION: The read is at least as new as ``seen``, the newest log index in a reply to this
+            client.
+        LOCAL: The state that this tracker has applied, without waiting.
+    """
 
     LINEARIZABLE = "linearizable"
-    """Reflects every operation acknowledged before the read was sent; probes a majority."""
     SESSION = "session"
-    """The read is at least as new as ``seen``, the newest log index in a reply to this client."""
     LOCAL = "local"
-    """The state that this tracker has applied, without waiting."""
 
 
 class Kind(Enum):

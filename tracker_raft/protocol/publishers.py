@@ -20,6 +20,7 @@ from tracker_raft.protocol.namespaces import check_namespace
 from tracker_raft.protocol.operation import AuditRows, Operation, Reply, read, write
 from tracker_raft.protocol.roles import PUBLISHER, READER
 from tracker_raft.protocol.signatures import CLUSTER_BYTES, SIGNATURE_BYTES, Signature
+from tracker_raft.support.as_json import AsJson
 from tracker_raft.support.structs import dataclass
 
 LISTED_MAX: Final = 512
@@ -32,20 +33,27 @@ _ID_BYTES: Final = 32
 
 
 @dataclass(frozen=True, slots=True)
-class PublisherList:
+class PublisherList(AsJson):
     """A signed list of the keys that may sign the names of a namespace. Keys are ids in
-    hexadecimal."""
+    hexadecimal.
+
+    Attributes:
+        namespace: The namespace that the list is for.
+        signature: The signature of the list.
+        owners: The keys that may publish, and sign the next list.
+        publishers: The other keys that may publish.
+        former: The removed keys, each with the Unix time in milliseconds up to which its signatures
+            count. 0 means that none does.
+        earlier_clusters: The ids of the clusters whose backups were restored into this one.
+            Signatures made for them count too.
+    """
 
     namespace: str
     signature: Signature
     owners: frozenset[str]
-    """The keys that may publish, and sign the next list."""
     publishers: frozenset[str]
     former: Mapping[str, int]
-    """Removed keys, each with the time up to which its signatures count; 0: none does."""
     earlier_clusters: tuple[bytes, ...] = ()
-    """The ids of the clusters whose backups were restored into this one. Signatures made for them
-    count too."""
 
     @property
     def keys(self) -> frozenset[str]:
@@ -54,10 +62,12 @@ class PublisherList:
 
     @property
     def time_ms(self) -> int:
+        """The Unix time at which the list was signed, in milliseconds."""
         return self.signature.time_ms
 
     @property
     def version(self) -> int:
+        """The number of this list among those of its namespace."""
         return self.signature.version
 
     def body(self) -> bytes:

@@ -49,42 +49,55 @@ class FileRecord(AsJson):
     """The trackers' record of one version: what it holds, who published it and when, and why.
 
     A record cannot change. It has a hash and can be pickled, and :meth:`to_dict` gives its JSON.
+
+    Attributes:
+        name: The name that the version belongs to, such as ``models/a``.
+        version: The number of the version. The first one of a name is 1.
+        content: The content id of the version. ``str()`` of it gives 64 hexadecimal digits.
+        size: The size of all files of the version together, in bytes.
+        manifest_bytes: The size of the encoded manifest, in bytes.
+        piece_bytes: The size of a piece, in bytes.
+        owner: The text that the publisher gave as the deprecated ``owner``. It is usually empty,
+            and grants nothing.
+        group: The text that the publisher gave as the deprecated ``group``. It is usually empty,
+            and grants nothing.
+        tags: All tags of the name, each with its version. Empty in the results of a look-up by
+            content.
+        unseeded_ms: For how many milliseconds no peer has served this content. It is 0 until the
+            time set by ``set_retention`` has passed. On the wire it is ``unsourced_ms``.
+        signature: The publisher's signature (:mod:`tracker_raft.protocol.signatures`), or empty if
+            the version is not signed.
+        pointer: The signed statement that the reference points to this version. A look-up by tag
+            has one, and so does a look-up of the newest version after a newer one was removed.
+        signers: The key id and the name of each signer, as the trackers report them in a look-up by
+            name.
+        publishers_ms: The Unix time, in milliseconds, of the newest list of publishers in the
+            name's namespace, or 0 if there is none. A look-up by name sets it.
+        published_ms: :attr:`published_at` as Unix time in milliseconds; 0: it is unknown.
+        publisher: The name in the publisher's certificate. It is empty if the cluster has no
+            identity, or if the version was published before cluster version 7.
+        meta: The metadata that the publisher gave, with each value as text.
+        origin_note: A fingerprint of the listing of :attr:`origin`, a space, and that URL.
     """
 
     name: str
     version: int
     content: ContentId
-    """The content id of the version. ``str()`` of it gives 64 hexadecimal digits."""
     size: int
     manifest_bytes: int
     piece_bytes: int
     owner: str = ""
     group: str = ""
     tags: tuple[tuple[str, int], ...] = ()
-    """All tags of the name, each with its version. Empty in the results of a look-up by content."""
     unseeded_ms: int = 0
-    """How long no peer has served this content; 0 until the time set by ``set_retention`` has
-    passed. On the wire it is ``unsourced_ms``."""
     signature: bytes = b""
-    """The publisher's signature (:mod:`tracker_raft.protocol.signatures`), or empty if the version
-    is not signed."""
     pointer: bytes = b""
-    """The signed statement that the reference points to this version. A look-up by tag has one, and
-    so does a look-up of the newest version after a newer one was removed."""
     signers: tuple[tuple[str, str], ...] = ()
-    """The key id and the name of each signer, as the trackers report them in a look-up by name."""
     publishers_ms: int = 0
-    """The time of the newest list of publishers in the name's namespace, or 0 if there is none. A
-    look-up by name sets it."""
     published_ms: int = 0
-    """:attr:`published_at` as Unix time in milliseconds; 0: it is unknown."""
     publisher: str = ""
-    """The name in the publisher's certificate. It is empty if the cluster has no identity, or if
-    the version was published before cluster version 7."""
     meta: Mapping[str, str] = NO_META
-    """The metadata that the publisher gave, with each value as text."""
     origin_note: str = ""
-    """A fingerprint of the listing of :attr:`origin`, a space, and that URL."""
 
     unsourced_ms = deprecated.attribute("unsourced_ms", "unseeded_ms")
 
@@ -226,7 +239,14 @@ def _tags(value: object) -> tuple[tuple[str, int], ...]:
 
 @dataclass(frozen=True, slots=True)
 class PeerRecord(AsJson):
-    """One peer in a swarm."""
+    """One peer in a swarm.
+
+    Attributes:
+        peer: The id of the peer.
+        address: The address at which it serves, as ``host:port``.
+        complete: Whether it has all of the content, and so is a seeder.
+        zone: The name of its location, or empty text if it has none.
+    """
 
     peer: str
     address: str

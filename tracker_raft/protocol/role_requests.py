@@ -31,7 +31,13 @@ REQUEST_MESSAGE_BYTES_MAX: Final = 256
 
 
 class RequestState(StrEnum):
-    """The state of a request for a role in a namespace."""
+    """The state of a request for a role in a namespace.
+
+    Attributes:
+        OPEN: Nobody has answered the request yet.
+        ACCEPTED: The user has got the role.
+        REFUSED: The request was refused.
+    """
 
     OPEN = "open"
     ACCEPTED = "accepted"

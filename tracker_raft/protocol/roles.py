@@ -12,16 +12,20 @@ CLIENT_DAYS: Final = 7
 
 class AccessRole(StrEnum):
     """The role in a certificate, which says what its holder may do
-    (:mod:`tracker_raft.identity.rights`)."""
+    (:mod:`tracker_raft.identity.rights`).
+
+    Attributes:
+        READER: A reader may fetch files and pass on their pieces.
+        PUBLISHER: A publisher may also publish, tag and remove names.
+        OPERATOR: An operator may also invite, revoke, change members, take backups and read the
+            log.
+        TRACKER: A member of the cluster. It also connects to other trackers.
+    """
 
     READER = "reader"
-    """A reader may fetch files and pass on their pieces."""
     PUBLISHER = "publisher"
-    """A publisher may also publish, tag and remove names."""
     OPERATOR = "operator"
-    """An operator may also invite, revoke, change members, take backups and read the log."""
     TRACKER = "tracker"
-    """A member of the cluster. It also connects to other trackers."""
 
     @property
     def days(self) -> int:

@@ -20,15 +20,18 @@ from tracker_raft.protocol.roles import OPERATOR
 
 
 class RotateMode(StrEnum):
-    """The ways in which ``rotate_authorities`` can replace the certificate authorities."""
+    """The ways in which ``rotate_authorities`` can replace the certificate authorities.
+
+    Attributes:
+        BEGIN: Make new authorities. The old ones are accepted until all clients' certificates have
+            ended.
+        NOW: Make new authorities, and accept no others as soon as all trackers have them.
+        FINISH: Accept only the new certificate authorities from now on.
+    """
 
     BEGIN = "begin"
-    """Make new authorities. The old ones are accepted until all clients' certificates have
-    ended."""
     NOW = "now"
-    """Make new authorities, and accept no others as soon as all trackers have them."""
     FINISH = "finish"
-    """Accept only the new certificate authorities from now on."""
 
 
 @control("rotate_authorities", role=OPERATOR, phrase="replaced the authorities: {detail}")

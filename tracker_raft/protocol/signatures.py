@@ -26,12 +26,13 @@ from __future__ import annotations
 
 import hashlib
 from struct import Struct
-from typing import Final, NamedTuple, Self
+from typing import Any, Final, NamedTuple, Self
 
 import msgpack
 
 from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.fields import brief
+from tracker_raft.support.as_json import json_ready
 
 STAGED_AT_MS: Final = 1
 """The time in the signature of a staged version. A host refuses a name whose newest version is
@@ -76,25 +77,34 @@ _PUBLIC_KEY: Final = bytes.fromhex("302a300506032b6570032100")
 
 
 class Signature(NamedTuple):
-    """A signature, or with an empty ``value`` what is about to be signed."""
+    """A signature, or with an empty ``value`` what is about to be signed.
+
+    Attributes:
+        time_ms: The Unix time of the signature, in milliseconds, by the publisher's clock.
+        cluster: The first bytes of the id of the cluster that the signature is for.
+        key: The signer's public key.
+        version: The number of the version that is signed, of a name or of a list of publishers.
+        value: The signature itself. It is empty until the key has signed.
+        hashes: The joined hashes of all statements that the signature covers, or empty if it covers
+            only one.
+    """
 
     time_ms: int
-    """The Unix time of the signature, by the publisher's clock."""
     cluster: bytes
-    """The first bytes of the id of the cluster that the signature is for."""
     key: bytes
-    """The signer's public key."""
     version: int
     value: bytes = b""
     hashes: bytes = b""
-    """The joined hashes of all statements that the signature covers, or empty if it covers only
-    one."""
 
     @classmethod
     def parse(cls, data: bytes) -> Self:
         """Decode a packed signature without verifying it. Raises :class:`BadRequest`."""
         check_signature("signature", data)
         return cls(*_LAYOUT.unpack_from(data))._replace(hashes=data[SIGNATURE_BYTES:])
+
+    def to_dict(self) -> dict[str, Any]:
+        """Return the fields as data that ``json.dumps`` takes. Bytes become hexadecimal digits."""
+        return {name: json_ready(value) for name, value in self._asdict().items()}
 
     def packed(self) -> bytes:
         return _LAYOUT.pack(*self[:-1]) + self.hashes

@@ -55,63 +55,80 @@ NO_AGENT: Final = "none"
 
 class PieceEncryption(StrEnum):
     """Whether peers with identity encrypt what they send each other. Of two peers with different
-    settings, the stricter one decides."""
+    settings, the stricter one decides.
+
+    Attributes:
+        TLS: Encrypt every connection to a peer.
+        CLEAR: Authenticate each other, then go on without encryption.
+        AUTO: Peers of one user on one machine do not encrypt, and all others use TLS.
+    """
 
     TLS = "tls"
     CLEAR = "clear"
-    """Authenticate each other, then go on without encryption."""
     AUTO = "auto"
-    """Peers of one user on one machine do not encrypt, and all others use TLS."""
 
 
 @dataclass(frozen=True, slots=True)
 class Settings:
     """Settings of a peer, and of a client of trackers. Rates and times may be given as text, such
-    as ``"50M"`` or ``"10m"``. The ``repr`` omits origins and commands, which may hold secrets."""
+    as ``"50M"`` or ``"10m"``. The ``repr`` omits origins and commands, which may hold secrets.
+
+    Attributes:
+        trackers: Tracker addresses as ``host:port``; one reachable tracker is enough.
+        bind: The address where the peer listens, ``host:port``; port 0: a free one. None: loopback
+            if the trackers are on this machine; else, with ``insecure``, the address of the route
+            to them.
+        advertise: The address sent to other peers, ``host`` or ``host:port``. None: the one it
+            listens on.
+        insecure: Let a peer without an identity serve other machines, with no authentication or
+            encryption.
+        zone: The name of the location, such as a rack. One peer of a zone brings each byte in, for
+            all of them.
+        up_bytes_s: The highest upload rate for pieces, in bytes per second. None means no limit.
+        down_bytes_s: The highest download rate for pieces, in bytes per second. None means no
+            limit.
+        pieces: Whether pieces are encrypted, if this peer has an identity.
+        origins: Beginnings of URLs that this machine may read with its own rights, to fetch names
+            that are published from them (:mod:`peer.origins.opening`).
+        identity: The directory of this client's credentials, or ``none`` to connect without any.
+            None means the credentials of the cluster that this user has joined or started, if the
+            trackers belong to it.
+        agent: The socket of the agent that fetches for this user, or ``none`` to fetch without an
+            agent. None means the user's agent on this machine, if one runs.
+        offline: Fetch only what the store of this host has, and ask no tracker.
+        bind_is_shared: Whether ``bind`` comes from the environment or the settings file, which
+            other processes of this host read too. If its port is in use, the peer then takes one of
+            the next ones.
+        on_switch: The shell command that an agent runs when a placed name switches to a version.
+            None means that it runs none.
+        switch_timeout_s: The time limit of the switch command, in seconds.
+        switch: The switch commands and time limits for single names. They override the general
+            ones.
+        commands_file: The settings file that the switch commands come from, or None if they come
+            from none. An agent checks who can write to it.
+        trackers_are_saved: Whether ``trackers`` are those that ``join`` or ``up`` has saved, and
+            not the user's choice. A client then also takes up the addresses that those commands
+            save later.
+    """
 
     trackers: tuple[str, ...] = ()
-    """Tracker addresses as ``host:port``; one reachable tracker is enough."""
     bind: str | None = None
-    """The address where the peer listens, ``host:port``; port 0: a free one. None: loopback if the
-    trackers are on this machine; else, with ``insecure``, the address of the route to them."""
     advertise: str | None = None
-    """The address sent to other peers, ``host`` or ``host:port``. None: the one it listens on."""
     insecure: bool = False
-    """Allow listening on other than loopback addresses, without authentication."""
     zone: str = ""
-    """The name of the location. One host of a zone brings each byte in, for all of them."""
     up_bytes_s: int | None = None
-    """The highest upload rate for pieces. None means no limit."""
     down_bytes_s: int | None = None
-    """The highest download rate for pieces. None means no limit."""
     pieces: PieceEncryption = PieceEncryption.AUTO
-    """Whether pieces are encrypted, if this peer has an identity."""
     origins: tuple[str, ...] = dataclasses.field(default=(), repr=False)
-    """Beginnings of URLs that this machine may read with its own rights, to fetch names that are
-    published from them (:mod:`peer.origins.opening`)."""
     identity: str | None = None
-    """The directory of this client's credentials, or ``none`` to connect without any. None means
-    the credentials of the cluster that this user has joined or started, if the trackers belong to
-    it."""
     agent: str | None = None
-    """The socket of the agent that fetches for this user, or ``none`` to fetch without an agent.
-    None means the user's agent on this machine, if one runs."""
     offline: bool = False
-    """Fetch only what the store of this host has, and ask no tracker."""
     bind_is_shared: bool = dataclasses.field(default=False, compare=False)
-    """Whether ``bind`` comes from the environment or the settings file, which other processes of
-    this host read too. If its port is in use, the peer then takes one of the next ones."""
     on_switch: str | None = dataclasses.field(default=None, repr=False)
-    """The shell command that an agent runs when a placed name switches to a version."""
     switch_timeout_s: float = SWITCH_TIMEOUT_S
-    """The time limit of the switch command."""
     switch: tuple[NameCommand, ...] = ()
-    """The switch commands and time limits for single names. They override the general ones."""
     commands_file: Path | None = dataclasses.field(default=None, compare=False)
-    """The settings file that the switch commands come from. An agent checks who can write to it."""
     trackers_are_saved: bool = dataclasses.field(default=False, compare=False)
-    """Whether ``trackers`` are those that ``join`` or ``up`` has saved, and not the user's choice.
-    A client then also takes up the addresses that those commands save later."""
 
     def __post_init__(self) -> None:
         given: object = self.trackers

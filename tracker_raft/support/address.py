@@ -14,7 +14,12 @@ port."""
 
 @dataclass(frozen=True, slots=True, order=True)
 class Address:
-    """A host and a TCP port. ``str()`` gives ``host:port`` (IPv6 hosts in brackets)."""
+    """A host and a TCP port. ``str()`` gives ``host:port`` (IPv6 hosts in brackets).
+
+    Attributes:
+        host: The host name or IP address, without brackets.
+        port: The number of the TCP port.
+    """
 
     host: str
     port: int

@@ -49,7 +49,6 @@ class Wrapper(Generic[_Blocking]):
     """An asynchronous object that leaves its work to a blocking one."""
 
     blocking: _Blocking
-    """The blocking object. Use it in threads, and for the calls that this class lacks."""
 
     @classmethod
     def around(cls, blocking: _Blocking) -> Self:

@@ -80,6 +80,11 @@ class Chaos:
     Under asyncio, write ``async with`` and ``async for``, and await :meth:`await_for` and
     :meth:`await_time`. None of them blocks the event loop. A cancelled task still heals the
     cluster before it ends.
+
+    Attributes:
+        done: The faults that have ended.
+        seed: The seed that chooses the faults. Pass it again to get the same faults.
+        timeline: The faults, versions and tags so far. ``str()`` gives a line for each.
     """
 
     def __init__(
@@ -101,9 +106,7 @@ class Chaos:
         """
         self.seed = new_seed() if seed is None else seed
         self.done: list[Step] = []
-        """The faults that have ended."""
         self.timeline = Timeline()
-        """The faults, versions and tags so far. ``str()`` gives a line for each."""
         self._held_s = HOLD_S if duration_s is None else (in_seconds(duration_s),) * 2
         if not 0 < self._held_s[0] < threading.TIMEOUT_MAX:
             raise BadRequest(f"duration_s is {duration_s!r}, expected a finite time above 0")

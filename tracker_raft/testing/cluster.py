@@ -78,15 +78,17 @@ class ChaosCluster(Cluster):
 
     Its data is in a temporary directory, which is removed with the cluster unless :meth:`keep` was
     called.
+
+    Attributes:
+        program: The arguments with which Python starts a tracker. A subclass may change them, to
+            see whether a planted defect is found.
+        network: The network between the trackers, which faults can cut and delay.
+        agents: The agents that :meth:`up` started beside the trackers.
     """
 
     program: ClassVar[tuple[str, ...]] = ("-m", "tracker_raft.testing.node")
-    """The arguments with which Python starts a tracker. A subclass may change them, to see whether
-    a planted defect is found."""
     network: Network
-    """The network between the trackers, which faults can cut and delay."""
     agents: Agents
-    """The agents that :meth:`up` started beside the trackers."""
     _directory: RunDirectory
     _first_setup: dict[Path, bytes]
     _users: Users

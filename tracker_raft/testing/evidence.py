@@ -20,6 +20,7 @@ from tracker_raft.support.arguments import (
     checked,
     in_seconds,
 )
+from tracker_raft.support.as_json import AsJson
 from tracker_raft.support.output.units import first_few
 from tracker_raft.support.structs import dataclass
 from tracker_raft.testing.linearizability import (
@@ -56,42 +57,52 @@ Span = tuple[float, float]
 
 
 class Transfer(NamedTuple):
-    """The outcome of one command that shared or fetched a file."""
+    """The outcome of one command that shared or fetched a file.
+
+    Attributes:
+        at_s: When the command ended, in seconds since the history began.
+        command: The command, such as ``get NAME``.
+        is_right: Whether the command ended with the right bytes, or with an error that says why
+            not.
+        error: The command's error message, or the empty string if it had none.
+    """
 
     at_s: float
     command: str
     is_right: bool
-    """Whether the command ended with the right bytes, or with an error that says why not."""
     error: str
-    """The command's error message, or the empty string if it had none."""
 
 
 @dataclass(slots=True)
-class Observations:
+class Observations(AsJson):
     """The facts that a run records about its writes and its cluster, besides the history of
-    operations. :func:`judge` checks them."""
+    operations. :func:`judge` checks them.
+
+    Attributes:
+        answers: The tracker's answer to each acknowledged operation.
+        refused: The names of the refused writes, apart from failed compare-and-sets, which the
+            history has.
+        present: The value of each name that exists at the end of the run.
+        watched: The changes that a watch delivered, in the order of delivery.
+        replicas: The index of the last applied entry and the hash of the state, by node.
+        samples: The measurements of the trackers' resource use, in time order.
+        transfers: The outcomes of the peers' transfers. The last one began after all faults. The
+            list is empty for a run without peers.
+        problems: Descriptions of other failures, such as a fault that did not heal or a leftover
+            process.
+        releases: The outcomes of the checks of releases, by the key of their promise in
+            :data:`RELEASE_PROMISES`. A run without agents has none.
+    """
 
     answers: list[Answer] = field(default_factory=list)
-    """The tracker's answer to each acknowledged operation."""
     refused: list[str] = field(default_factory=list)
-    """The names of the refused writes, apart from failed compare-and-sets, which the history
-    has."""
     present: dict[str, str] = field(default_factory=dict)
-    """The value of each name that exists at the end of the run."""
     watched: list[PlacedWrite] = field(default_factory=list)
-    """The changes that a watch delivered, in the order of delivery."""
     replicas: dict[str, tuple[int, str]] = field(default_factory=dict)
-    """The index of the last applied entry and the hash of the state, by node."""
     samples: list[Usage] = field(default_factory=list)
-    """The measurements of the trackers' resource use, in time order."""
     transfers: list[Transfer] = field(default_factory=list)
-    """The outcomes of the peers' transfers. The last one began after all faults. The list is empty
-    for a run without peers."""
     problems: list[str] = field(default_factory=list)
-    """Descriptions of other failures, such as a fault that did not heal or a leftover process."""
     releases: dict[str, list[Transfer]] = field(default_factory=dict)
-    """The outcomes of the checks of releases, by the key of their promise in
-    :data:`RELEASE_PROMISES`. A run without agents has none."""
 
     @property
     def writes(self) -> list[PlacedWrite]:
@@ -134,8 +145,14 @@ class Observations:
 
 
 @dataclass(frozen=True, slots=True)
-class Finding:
-    """One promise, and whether the run kept it."""
+class Finding(AsJson):
+    """One promise, and whether the run kept it.
+
+    Attributes:
+        promise: The promise, as a sentence.
+        kept: Whether the run kept the promise. One that the run did not test counts as not kept.
+        found: What the run has shown, in words.
+    """
 
     promise: str
     kept: bool

@@ -36,18 +36,22 @@ Direction = tuple[str, str]
 
 
 class Network(ABC):
-    """The network between the trackers of one cluster; healthy at first."""
+    """The network between the trackers of one cluster; healthy at first.
+
+    Attributes:
+        hosts: The hosts on which the network's nodes run.
+        delays: Whether this kind of network can delay traffic.
+    """
 
     hosts: Hosts = LOOPBACK
-    """The hosts on which the network's nodes run."""
     delays: ClassVar[bool] = True
-    """Whether this kind of network can delay traffic."""
 
     def __init__(self) -> None:
         self._conditions: dict[Direction, Conditions] = {}
 
     @property
     def disturbed(self) -> bool:
+        """Whether a fault acts on any link."""
         return bool(self._conditions)
 
     @must_enter

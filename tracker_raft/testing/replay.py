@@ -84,24 +84,32 @@ def found_in(body: Mapping[str, Any], name: str) -> tuple[str | None, int]:
 
 class Answer(NamedTuple):
     """The trackers' recorded answer to one operation, with its times and its position in the
-    log."""
+    log.
+
+    Attributes:
+        called: When the client made the call, in seconds since the history began.
+        returned: When the call returned, in seconds since the history began.
+        place: The position in the log. A write has its own position. A read has that of the newest
+            entry that it reflects, and it reflects all of that entry.
+        operation: The kind of operation, such as ``publish``.
+        name: The name that the operation has read or written.
+        value: The value that was written, read or removed, or None if the name is absent. The
+            values of several versions are separated by spaces (:func:`found_in`).
+        version: The version of the file in the answer, or 0 if there is none. For ``leave``, it is
+            the number of swarms that were left.
+    """
 
     called: float
     returned: float
     place: Place
-    """The position in the log. A write has its own position. A read has that of the newest entry
-    that it reflects, and it reflects all of that entry."""
     operation: str
     name: str
     value: str | None
-    """The value that was written, read or removed, or None if the name is absent. The values of
-    several versions are separated by spaces (:func:`found_in`)."""
     version: int
-    """The version of the file in the answer, or 0 if there is none. For ``leave``, it is the number
-    of swarms that were left."""
 
     @property
     def order(self) -> tuple[float, float]:
+        """The key that sorts answers as the log does. A read follows the writes of its entry."""
         index, position = self.place
         return (index, inf) if self.operation in READS else (index, position)
 
@@ -117,14 +125,19 @@ class Answer(NamedTuple):
 
 
 class PlacedWrite(NamedTuple):
-    """The change that one write made, with its position in the log, as a watch shows it."""
+    """The change that one write made, with its position in the log, as a watch shows it.
+
+    Attributes:
+        place: The log index of the write, and its position in that entry.
+        name: The name that the write has changed.
+        value: The name's new value, or None if the name was removed.
+        version: The version that was published, tagged, untagged or removed.
+    """
 
     place: Place
     name: str
     value: str | None
-    """The name's new value, or None if the name was removed."""
     version: int
-    """The version that was published, tagged, untagged or removed."""
 
 
 def too_early(answers: Iterable[Answer]) -> Iterator[tuple[Answer, Answer]]:

@@ -23,17 +23,25 @@ GROWTH: Final = 0.1
 
 
 class Usage(NamedTuple):
-    """The resource use of one tracker process at one moment."""
+    """The resource use of one tracker process at one moment.
+
+    Attributes:
+        at_s: When the process was measured, in seconds since the history began.
+        node: The id of the tracker.
+        pid: The id of its process.
+        memory: The resident memory of the process, in bytes.
+        descriptors: The number of its open file descriptors.
+        threads: The number of its threads.
+        disk: The bytes in the tracker's data directory.
+    """
 
     at_s: float
     node: str
     pid: int
     memory: int
-    """The resident memory of the process, in bytes."""
     descriptors: int
     threads: int
     disk: int
-    """The bytes in the tracker's data directory."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from random import Random
 
+from tracker_raft.support.as_json import AsJson
 from tracker_raft.support.structs import dataclass
 
 HOLD_S = 0.5, 2.0
@@ -17,9 +18,14 @@ fault."""
 
 
 @dataclass(frozen=True, slots=True)
-class Step:
-    """One entry of a fault schedule: wait for ``pause_s``, then hold the fault ``nemesis`` for
-    ``hold_s``."""
+class Step(AsJson):
+    """One entry of a fault schedule: a pause, and then a fault.
+
+    Attributes:
+        pause_s: The seconds to wait before the fault.
+        nemesis: The name of the fault, such as ``kill-leader``.
+        hold_s: The seconds for which the fault lasts.
+    """
 
     pause_s: float
     nemesis: str

@@ -87,6 +87,9 @@ class Workload:
     reads, tags and removes them, and its peers join and leave swarms. :attr:`history` has every
     operation, for :class:`~tracker_raft.testing.linearizability.KeyValue`; :meth:`evidence` the
     rest.
+
+    Attributes:
+        history: Every operation of the clients, with its times and its result.
     """
 
     def __init__(

@@ -45,36 +45,44 @@ class NotPushed(P2PError):
 
 @dataclass(frozen=True, slots=True)
 class Pushed(AsJson):
-    """A version that agents hold verified and synced."""
+    """A version that agents hold verified and synced.
+
+    Attributes:
+        record: The record of the version.
+        holders: The agents that keep a copy.
+        failed: The agents that could not keep a copy, each with the reason. Others replaced them.
+        is_local: The agent of this machine has the only copy.
+        tag: The first tag that the push was given, or None if it was given none. :attr:`tags` has
+            all of them.
+        before: The version that :attr:`tag` pointed to before this push. 0 means none.
+        warning: A warning that a later push has overtaken this one, that hosts may refuse the
+            version, or that the stores are too small for the name's retention. It is empty
+            otherwise.
+        bytes_sent: The bytes that this process has sent. They are fewer than the size where agents
+            had an earlier version.
+        tags: Each tag that was given, with the version that had it until now.
+        rollouts: The rollout of each placed name that the push has moved, if it waited for them.
+        advice: Advice on how to get a base for deltas if this push lacked one, and otherwise empty
+            text.
+        unchecked: The :attr:`holders` that may not have hashed the files that they had already.
+            Their agents or the trackers are older than release 0.8.0.
+        inherited: The number of files from the base that were not hashed again, and keep their
+            date.
+    """
 
     record: FileRecord
     holders: tuple[RolloutHost, ...]
-    """The agents that keep a copy."""
     failed: tuple[RolloutHost, ...]
-    """The agents that could not keep a copy, each with the reason. Others replaced them."""
     is_local: bool
-    """The agent of this machine has the only copy."""
     tag: str | None = None
-    """The first tag that the push was given, or None. :attr:`tags` has all of them."""
     before: int = 0
-    """The version that :attr:`tag` pointed to before this push. 0 means none."""
     warning: str = ""
-    """A warning that a later push has overtaken this one, that hosts may refuse the version, or
-    that the stores are too small for the name's retention. It is empty otherwise."""
     bytes_sent: int = 0
-    """The bytes that this process has sent. They are fewer than the size where agents had an
-    earlier version."""
     tags: tuple[tuple[str, int], ...] = ()
-    """Each tag that was given, with the version that had it until now."""
     rollouts: tuple[Rollout, ...] = ()
-    """The rollout of each placed name that the push has moved, if it waited for them."""
     advice: str = ""
-    """Advice on how to get a base for deltas if this push lacked one, and otherwise empty text."""
     unchecked: tuple[RolloutHost, ...] = ()
-    """The :attr:`holders` that may not have hashed the files that they had already. Their agents or
-    the trackers are older than release 0.8.0."""
     inherited: int = 0
-    """The number of files from the base that were not hashed again, and keep their date."""
 
     @property
     def version(self) -> int:

@@ -97,16 +97,19 @@ class _TagMoved(OriginChanged):
 
 @dataclass(frozen=True, slots=True)
 class PublishedArtifact(AsJson):
-    """The result of publishing a URL, which has become the origin of a name, or its version."""
+    """The result of publishing a URL, which has become the origin of a name, or its version.
+
+    Attributes:
+        url: The URL. That of a registry has the digest of the manifest.
+        created: Whether the call recorded an origin or made a version. It is False if the name
+            already had this origin or these files.
+        pushed: The version, or None if the call only recorded the origin. It has no holders if
+            nothing was sent.
+    """
 
     url: str
-    """The URL. That of a registry has the digest of the manifest."""
     created: bool
-    """Whether the call recorded an origin or made a version. It is False if the name already had
-    this origin or these files."""
     pushed: Pushed | None = None
-    """The version, or None if the call only recorded the origin. It has no holders if nothing was
-    sent."""
 
 
 @dataclass

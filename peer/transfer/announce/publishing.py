@@ -54,18 +54,23 @@ class _SharedContent(ContentId):
 @dataclass(frozen=True, slots=True)
 class Shared(AsyncClosing):
     """A content that is served and published. :meth:`close` withdraws it. Also a context
-    manager. Under asyncio, use ``aclose`` or ``async with``."""
+    manager. Under asyncio, use ``aclose`` or ``async with``.
+
+    Attributes:
+        record: The version that was shared. With ``watch``, it is the one that was published last.
+        path: The file or directory that is served.
+        address: The address to which other peers connect to fetch the content.
+    """
 
     record: FileRecord
-    """The version that was shared. With ``watch``, it is the one that was published last."""
     path: Path
     address: Address
-    """The address to which other peers connect to fetch the content."""
     _withdraw: Callable[[bytes], object] = field(repr=False, compare=False, default=lambda _: None)
     _serves: Callable[[bytes], bool] = field(repr=False, compare=False, default=lambda _: False)
 
     @property
     def name(self) -> str:
+        """The name that the version belongs to."""
         return self.record.name
 
     @property

@@ -216,7 +216,11 @@ class FallbackSource(Protocol):
 
 
 class Download:
-    """The download of one content from other peers. Call :meth:`run` once."""
+    """The download of one content from other peers. Call :meth:`run` once.
+
+    Attributes:
+        error: The error that :meth:`run` has raised, or None if it has raised none.
+    """
 
     ended = False
     """Whether :meth:`run` has returned, or raised :attr:`error`."""

@@ -16,6 +16,7 @@ from tracker_raft.client.trust.decision import signers_of
 from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.commands import FileRecord
 from tracker_raft.support.arguments import Duration, in_seconds
+from tracker_raft.support.as_json import AsJson
 from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system import real_time as time
 
@@ -100,22 +101,27 @@ class FetchRequest:
 
 
 @dataclass(frozen=True, slots=True)
-class Resolved:
-    """The content and version that a name or a content id refers to."""
+class Resolved(AsJson):
+    """The content and version that a name or a content id refers to.
+
+    Attributes:
+        asked: The name as the caller wrote it. An abbreviated content id is given in full.
+        content: The content id, as 32 bytes.
+        record: The record of the version, or None if no name is known for this content id.
+        age_s: The seconds since the name was last verified to mean this content. None means that a
+            tracker has just answered, or that the caller gave an id.
+        is_local: Whether the name was resolved on this host without a tracker, so that none may be
+            reachable.
+        tag_version: The version that the trackers name, if the symlink of this host gives another
+            one. Otherwise it is None, as it always is without an agent.
+    """
 
     asked: str
-    """The name as the caller wrote it. An abbreviated content id is given in full."""
     content: bytes
     record: FileRecord | None
-    """The record of the version, or None if no name is known for this content id."""
     age_s: float | None = None
-    """The time since the name was last verified to mean this content. None means that a tracker has
-    just answered, or that the caller gave an id."""
     is_local: bool = False
-    """Whether the name was resolved on this host without a tracker, so that none may be
-    reachable."""
     tag_version: int | None = None
-    """The version that the trackers name, if the symlink of this host gives another one."""
 
     @property
     def held_back(self) -> str:

@@ -49,16 +49,25 @@ def _behind(value: object) -> int | None:
 
 @dataclass(frozen=True, slots=True)
 class MemberState(AsJson):
-    """One member, as reported by the leader."""
+    """One member, as reported by the leader.
+
+    Attributes:
+        node: The id of the tracker.
+        incarnation: A number that tells this member from earlier ones with the same id.
+        votes: Whether the member votes. If not, it is a learner, which only receives the log so
+            far.
+        raft: Its address for other trackers, as ``host:port``.
+        endpoint: Its address for clients, as ``host:port``.
+        behind: The number of log entries that the member has not acknowledged. None means that the
+            tracker that answered does not know it, because it does not lead.
+    """
 
     node: str
     incarnation: int
     votes: bool
-    """Whether the member votes. If not, it is a learner, which only receives the log so far."""
     raft: str
     endpoint: str
     behind: int | None = field(metadata=sent_as(read=_behind))
-    """The number of log entries that the member has not acknowledged."""
 
 
 class MemberCalls:

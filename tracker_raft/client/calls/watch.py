@@ -104,6 +104,11 @@ class Watch(AsyncClosing):
     iterates; any thread may call :meth:`close`.
 
     Under asyncio, use ``async with`` and ``async for``. A cancelled step loses no change.
+
+    Attributes:
+        prefix: The watch gives only the changes of names that start with this text.
+        idle_s: The iteration ends after this many seconds without a change. None means that it
+            never ends.
     """
 
     def __init__(
@@ -129,7 +134,6 @@ class Watch(AsyncClosing):
         self._requester = requester
         self._config = config
         self.idle_s = math.inf if idle_s is None else idle_s
-        """The time without a change after which the iteration ends."""
         self._deadline_s = deadline_s
         self._is_strict = not lasts
         """Whether the deadline counts from the last reply, and not from the first failure."""

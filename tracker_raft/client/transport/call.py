@@ -30,6 +30,7 @@ from tracker_raft.protocol import wire
 from tracker_raft.protocol.commands import Level, Operation
 from tracker_raft.protocol.envelope import request_id
 from tracker_raft.protocol.plain_words import in_words
+from tracker_raft.support.as_json import AsJson
 from tracker_raft.support.structs import dataclass
 
 ANSWER_MARGIN_S = 0.1
@@ -46,15 +47,22 @@ class ProtocolRefused(Unsupported):
 
 
 @dataclass(frozen=True, slots=True)
-class Reply:
-    """The reply of a tracker. It reflects the log up to ``index`` and ``position``."""
+class Reply(AsJson):
+    """The reply of a tracker.
+
+    Attributes:
+        body: The fields of the reply, which depend on the operation.
+        index: The index of the newest log entry that the reply reflects.
+        position: The position of the operation in that entry.
+        endpoint: The address of the tracker that answered.
+        attempts: Number of attempts to send the operation; 1 without failures.
+    """
 
     body: dict[str, Any] = field(repr=False)
     index: int
     position: int
     endpoint: Address
     attempts: int
-    """Number of attempts to send the operation; 1 without failures."""
 
 
 @dataclass(slots=True, eq=False)

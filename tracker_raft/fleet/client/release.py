@@ -19,26 +19,32 @@ def _time_ms(value: object) -> int:
 
 @dataclass(frozen=True, slots=True)
 class Release(AsJson):
-    """One period in which a placed reference named one version. It needs cluster version 7."""
+    """One period in which a placed reference named one version. It needs cluster version 7.
+
+    Attributes:
+        number: The sequence number of this release among those of its reference.
+        version: The version that the reference named.
+        state: What has become of the release.
+        time_ms: When the release began, in milliseconds since 1970, or 0 if that is unknown.
+        by: The user who made the release, or empty text if that is unknown.
+        back: Whether this release is a rollback to an earlier complete release.
+        proven: Whether a host's switch command has succeeded with this release.
+        host: The host on which the release failed first. It is empty if the release has not failed.
+        message: Why the release failed on :attr:`host`.
+        was_complete: Whether the release had completed before it was undone, or before its first
+            server came.
+    """
 
     number: int
-    """The sequence number of this release among those of its reference."""
     version: int
     state: ReleaseState
     time_ms: int = field(default=0, metadata=sent_as(read=_time_ms))
-    """When the release began, in milliseconds since 1970, or 0 if that is unknown."""
     by: str = ""
-    """The user who made the release, or empty text if that is unknown."""
     back: bool = False
-    """Whether this release is a rollback to an earlier complete release."""
     proven: bool = False
-    """Whether a host's switch command has succeeded with this release."""
     host: str = ""
-    """The host on which the release failed first. It is empty if the release has not failed."""
     message: str = ""
-    """Why the release failed on :attr:`host`."""
     was_complete: bool = False
-    """Whether the release had completed before it was undone, or before its first server came."""
 
     def __repr__(self) -> str:
         return f"<Release {self.number} of v{self.version}: {self.state.value}>"

@@ -24,31 +24,35 @@ from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 @dataclass(frozen=True, slots=True)
 class Placement(AsJson):
-    """A rule that tells the hosts with certain labels to keep a reference."""
+    """A rule that tells the hosts with certain labels to keep a reference.
+
+    Attributes:
+        name: The reference as it was placed: ``models/a``, ``models/a@stable`` or ``models/a@v3``.
+        on: The labels that select the agents, such as ``gpu=h200,zone=a``. Empty text selects all
+            agents.
+        copies: How many of the matching agents keep the reference. None means all of them.
+        hosts: How many agents should have the reference now.
+        left_s: The seconds until the placement ends. None means that it has no end.
+        is_pending: Whether the reference does not exist yet, so that its hosts fetch it once it is
+            pushed. Only listings set this.
+        at_once: How many hosts of the reference switch at a time, or a share such as ``"25%"``.
+            None means all.
+        fetch_only: Whether the placement's hosts only fetch the files, and run no switch command.
+        soak_s: For how many seconds each host must run a new version before its turn ends. None
+            means the default.
+    """
 
     name: str
-    """The reference as it was placed: ``models/a``, ``models/a@stable`` or ``models/a@v3``."""
     on: str
-    """The labels that select the agents, such as ``gpu=h200,zone=a``. Empty text selects all
-    agents."""
     copies: int | None = field(metadata=sent_as(required=True, zero_is_none=True))
-    """How many of the matching agents keep the reference. None means all of them."""
     hosts: int
-    """How many agents should have the reference now."""
     left_s: float | None = field(
         default=None, metadata=sent_as("ttl_ms", required=True, zero_is_none=True)
     )
-    """The time until the placement ends. None means that it has no end."""
     is_pending: bool = field(default=False, metadata=sent_as("pending"))
-    """Whether the reference does not exist yet, so that its hosts fetch it once it is pushed. Only
-    listings set this."""
     at_once: int | str | None = None
-    """How many hosts of the reference switch at a time, or a share such as ``"25%"``. None means
-    all."""
     fetch_only: bool = False
-    """Whether the placement's hosts only fetch the files, and run no switch command."""
     soak_s: float | None = None
-    """How long each host must run a new version before its turn ends. None means the default."""
 
 
 def _labels_of(text: object) -> dict[str, str]:
@@ -57,28 +61,38 @@ def _labels_of(text: object) -> dict[str, str]:
 
 @dataclass(frozen=True, slots=True)
 class AgentRecord(AsJson):
-    """One agent as the trackers know it."""
+    """One agent as the trackers know it.
+
+    Attributes:
+        peer: The peer id of the agent.
+        host: The name of the agent's host.
+        labels: The agent's labels, except the one that names its host.
+        store_bytes: The bytes that the agent's store holds.
+        store_limit_bytes: The most bytes that the agent's store may hold. None means that there is
+            no limit.
+        state: Whether the agent still has its lease.
+        seen_s: The seconds since the agent's last heartbeat.
+        draining: Whether the host is being drained, so that the copies that the cluster needs move
+            to other hosts.
+        key: The id of the agent's key, as in :attr:`KeyState.key`. Only operators see it.
+        is_reader: Whether the agent's key is known to have the reader role, which cannot publish.
+        late_s: For how many more seconds the agent gets copies only if no other can, because a
+            spare has finished one before it. It is 0 for a healthy agent.
+        start_id: A number that changes when the agent restarts, or 0 if it is not known.
+    """
 
     peer: str = field(metadata=sent_as(read=check_peer))
     host: str
     labels: dict[str, str] = field(metadata=sent_as(read=_labels_of))
-    """The agent's labels, except the one that names its host."""
     store_bytes: int
     store_limit_bytes: int | None = field(metadata=sent_as(required=True, zero_is_none=True))
-    """The most bytes that the agent's store may hold. None means that there is no limit."""
     state: AgentState
     seen_s: float
-    """How long ago the agent's last heartbeat was."""
     draining: bool = False
     key: str = ""
-    """The id of the agent's key, as in :attr:`KeyState.key`. Only operators see it."""
     is_reader: bool = field(default=False, metadata=sent_as("reader"))
-    """Whether the agent's key is known to have the reader role, which cannot publish."""
     late_s: float = 0.0
-    """How much longer the agent gets copies only if no other can, because a spare has finished one
-    before it. It is 0 for a healthy agent."""
     start_id: int = 0
-    """A number that changes when the agent restarts, or 0 if it is not known."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -139,42 +153,56 @@ def turn_of(row: dict[str, Any]) -> Turn:
 
 @dataclass(frozen=True, slots=True)
 class SwitchFailure(AsJson):
-    """A host that failed to switch to a version."""
+    """A host that failed to switch to a version.
+
+    Attributes:
+        peer: The peer id of the host's agent.
+        host: The name of the host.
+        message: Why the switch failed.
+        previous: The version that the host returned to, or 0 for none.
+    """
 
     peer: str = field(metadata=sent_as(read=check_peer))
     host: str
     message: str
     previous: int = field(default=0, metadata=sent_as(required=True))
-    """The version that the host returned to, or 0 for none."""
 
 
 @dataclass(frozen=True, slots=True)
 class Switches(AsJson):
-    """How many hosts are queued, switch or have failed to switch a placed name."""
+    """How many hosts are queued, switch or have failed to switch a placed name.
+
+    Attributes:
+        name: The reference as it was placed.
+        version: The version that the name refers to now, or 0 for none.
+        at_once: How many hosts may switch at a time. None means that there is no limit.
+        queued: The number of hosts that wait for their turn.
+        switching: The number of hosts that are switching, including those that return to their
+            previous version.
+        failed: The number of hosts whose switch has failed.
+        halted: Whether a failure keeps the other hosts from switching.
+        failure: The first failed switch, or None if none has failed.
+        down: The number of hosts that are out of service after a failure, without the skipped ones.
+        blocked: A host that is down and cannot try this version, so that no other host may begin.
+            None means that there is no such host.
+        release: The present release of the name. It is None if there is none, or the cluster is
+            below version 7.
+        unproven: Whether no host with a switch command is left, or restarting, that could show that
+            the version works.
+    """
 
     name: str
     version: int
-    """The version that the name refers to now, or 0 for none."""
     at_once: int | None = field(metadata=sent_as(required=True, zero_is_none=True))
-    """How many hosts may switch at a time. None means that there is no limit."""
     queued: int
     switching: int
-    """The number of hosts that are switching, including those that return to their previous
-    version."""
     failed: int
     halted: bool = field(metadata=sent_as(read=is_true))
     failure: SwitchFailure | None = None
-    """The first failed switch, if any."""
     down: int = 0
-    """The number of hosts that are out of service after a failure, without the skipped ones."""
     blocked: SwitchFailure | None = None
-    """A host that is down and cannot try this version, so that no other host may begin."""
     release: Release | None = None
-    """The present release of the name. It is None if there is none, or the cluster is below version
-    7."""
     unproven: bool = False
-    """Whether no host with a switch command is left, or restarting, that could show that the
-    version works."""
 
 
 _NO_TURN = Turn()
@@ -222,7 +250,41 @@ class Assignments(AsJson):
 
 @dataclass(frozen=True, slots=True)
 class RolloutHost(AsJson):
-    """The progress of one agent in a rollout."""
+    """The progress of one agent in a rollout.
+
+    Attributes:
+        peer: The peer id of the agent.
+        host: The name of the agent's host.
+        state: How far the agent is with fetching the version.
+        percent: How much of the version the agent has, from 0 to 100.
+        rate_bytes_s: The download rate that the agent has reported, in bytes per second.
+        message: Why the host's fetch or switch failed. It is empty without a failure.
+        switch: The state of the host's switch. None means that it is not queued, not switching and
+            not failed.
+        previous: The version that the host returned to after a failed switch, or 0 for none.
+        runs: The version that the host runs, or ran before it went down. 0 means none, or that it
+            is not known.
+        down: Whether the host's last switch command failed, so that its server counts as out of
+            service.
+        skipped: Whether the rollout goes on without this host (``skip_host``).
+        retries: Whether the host retries its failed switch by itself. Such a failure halts nothing.
+        switching_s: For how many seconds the host has had its turn to switch, or None if it has no
+            turn.
+        server: Whether the host has a switch command, so that it can show that a version works. It
+            is False below cluster version 7.
+        restarting: Whether the host's agent is gone, but the release waits for it as long as a
+            restart may take.
+        behind: How many releases have begun since the one that the host runs.
+        code: The :class:`FailureCode` of the host's failure. It is empty without a failure, below
+            cluster version 10, and for the fetches of agents before release 0.9.0.
+        presence: The :class:`Presence` of the host's Python workers. It is empty if the host does
+            not depend on any, and below cluster version 10.
+        programs: Up to four Python programs that follow the reference on this host.
+        left: The programs that have left lately, and prove nothing.
+        start_id: A number that changes when the agent restarts, or 0 if it is not known.
+        keeps_restarting: Whether the host's agent restarts again and again without progress. Only a
+            wait sets this.
+    """
 
     peer: str = field(metadata=sent_as(read=check_peer))
     host: str
@@ -230,46 +292,22 @@ class RolloutHost(AsJson):
     percent: int = field(default=0, metadata=sent_as(required=True))
     rate_bytes_s: int = field(default=0, metadata=sent_as(required=True))
     message: str = field(default="", metadata=sent_as(required=True))
-    """Why the host's fetch or switch failed."""
     switch: SwitchState | None = None
-    """The state of the host's switch. None means that it is not queued, not switching and not
-    failed."""
     previous: int = 0
-    """The version that the host returned to after a failed switch, or 0 for none."""
     runs: int = 0
-    """The version that the host runs, or ran before it went down. 0 means none, or that it is not
-    known."""
     down: bool = False
-    """Whether the host's last switch command failed, so that its server counts as out of
-    service."""
     skipped: bool = False
-    """Whether the rollout goes on without this host (``skip_host``)."""
     retries: bool = False
-    """Whether the host retries its failed switch by itself. Such a failure halts nothing."""
     switching_s: float | None = None
-    """How long the host has had its turn to switch, or None if it has no turn."""
     server: bool = False
-    """Whether the host has a switch command, so that it can show that a version works. It is False
-    below cluster version 7."""
     restarting: bool = False
-    """Whether the host's agent is gone, but the release waits for it as long as a restart may
-    take."""
     behind: int = 0
-    """How many releases have begun since the one that the host runs."""
     code: str = ""
-    """The :class:`FailureCode` of the host's failure. It is empty without a failure, below cluster
-    version 10, and for the fetches of agents before release 0.9.0."""
     presence: str = ""
-    """The :class:`Presence` of the host's Python workers. It is empty if the host does not depend
-    on any, and below cluster version 10."""
     programs: tuple[str, ...] = ()
-    """Up to four Python programs that follow the reference on this host."""
     left: tuple[str, ...] = ()
-    """The programs that have left lately, and prove nothing."""
     start_id: int = 0
-    """A number that changes when the agent restarts, or 0 if it is not known."""
     keeps_restarting: bool = field(default=False, metadata=NOT_SENT)
-    """Whether the host's agent restarts again and again without progress. Only a wait sets this."""
 
     def has_failed_with(self, cause: FailureCode) -> bool:
         """Whether the host's failure has this cause. Unlike a comparison with ``code``, this also
@@ -291,38 +329,46 @@ class RolloutHost(AsJson):
 
 @dataclass(frozen=True, slots=True)
 class Rollout(AsJson):
-    """The progress of all agents that should have a placed reference."""
+    """The progress of all agents that should have a placed reference.
+
+    Attributes:
+        name: The reference as it was placed.
+        file: The version that the hosts should have. None means that nothing has this name now.
+        hosts: The progress of each agent that should have the version.
+        unassigned: The number of wanted copies for which no agent is available.
+        is_bound: Whether the name has no version yet, and agents read its files at their origin.
+        at_once: How many hosts switch versions at a time. None means all.
+        halted: The failure that keeps the other hosts from switching, or None if the rollout is not
+            halted.
+        blocked: A host that is down and cannot try this version, so that no other host may begin.
+            None means that there is no such host.
+        last_good: The latest version whose rollout completed, or 0 for none.
+        undo: The version that an undo goes back to, or 0 for none. It is the last good version, or
+            the one before if the reference names that already.
+        release: The present release of the reference. It is None if there is none, or the cluster
+            is below version 7.
+        unproven: Whether no host with a switch command is left, or restarting, that could show that
+            the version works.
+        is_past: Whether the release has completed and the reference has moved on since, so that
+            ``hosts`` is empty. Only the result of a wait sets this.
+        soak_s: For how many seconds each host must run a new version before its turn ends. None
+            means the default.
+    """
 
     name: str
     file: FileRecord | None
-    """The version that the hosts should have. None means that nothing has this name now."""
     hosts: tuple[RolloutHost, ...]
     unassigned: int = field(default=0, metadata=sent_as(required=True))
-    """The number of wanted copies for which no agent is available."""
     is_bound: bool = field(default=False, metadata=sent_as("bound"))
-    """Whether the name has no version yet, and agents read its files at their origin."""
     at_once: int | None = field(default=None, metadata=sent_as(zero_is_none=True))
-    """How many hosts switch versions at a time. None means all."""
     halted: SwitchFailure | None = None
-    """The failure that keeps the other hosts from switching."""
     blocked: SwitchFailure | None = None
-    """A host that is down and cannot try this version, so that no other host may begin."""
     last_good: int = 0
-    """The latest version whose rollout completed, or 0 for none."""
     undo: int = 0
-    """The version that an undo goes back to, or 0 for none. It is the last good version, or the one
-    before if the reference names that already."""
     release: Release | None = None
-    """The present release of the reference. It is None if there is none, or the cluster is below
-    version 7."""
     unproven: bool = False
-    """Whether no host with a switch command is left, or restarting, that could show that the
-    version works."""
     is_past: bool = field(default=False, metadata=NOT_SENT)
-    """Whether the release has completed and the reference has moved on since, so that ``hosts`` is
-    empty. Only the result of a wait sets this."""
     soak_s: float | None = None
-    """How long each host must run a new version before its turn ends. None means the default."""
 
     def __repr__(self) -> str:
         version = "no version" if self.file is None else f"v{self.file.version}"
@@ -359,25 +405,29 @@ class Rollout(AsJson):
 
 @dataclass(frozen=True, slots=True)
 class Undone(AsJson):
-    """The result of undoing a rollout."""
+    """The result of undoing a rollout.
+
+    Attributes:
+        name: The reference, exactly as it was placed.
+        file: The version that the reference names now.
+        before: The version that the reference named before the undo, or 0 for none.
+        restored: The good version that the undo went back to. For a name without a tag, ``file`` is
+            a new version with its files.
+        was_good: Whether the reference named the last good version already, so that it went to the
+            one before.
+        warning: A warning for the caller, such as why hosts may refuse the signature, or empty
+            text.
+        release: The release that was given up, as it was before the undo. It is None if the cluster
+            is below version 7.
+    """
 
     name: str
-    """The reference, exactly as it was placed."""
     file: FileRecord
-    """The version that the reference names now."""
     before: int
-    """The version that the reference named before the undo, or 0 for none."""
     restored: int
-    """The good version that the undo went back to. For a name without a tag, ``file`` is a new
-    version with its files."""
     was_good: bool
-    """Whether the reference named the last good version already, so that it went to the one
-    before."""
     warning: str = ""
-    """A warning for the caller, such as why hosts may refuse the signature, or empty text."""
     release: Release | None = None
-    """The release that was given up, as it was before the undo. It is None if the cluster is below
-    version 7."""
 
 
 class AgentLease(float):

@@ -43,16 +43,20 @@ _MAY_START: Final = Presence.ABSENT, Presence.WAITING, Presence.STARTING
 
 
 class WaitFailure(StrEnum):
-    """Why a wait for a rollout has failed."""
+    """Why a wait for a rollout has failed.
+
+    Attributes:
+        FAILED: A switch has failed or halted the rollout, and the reference still names that
+            release.
+        SUPERSEDED: The reference has left the release before it was complete.
+        TIMEOUT: The time has passed, and the rollout goes on.
+        BLOCKED: Something else needs an operator, such as missing hosts or a failed fetch.
+    """
 
     FAILED = "failed"
-    """A switch has failed or halted the rollout, and the reference still names that release."""
     SUPERSEDED = "superseded"
-    """The reference has left the release before it was complete."""
     TIMEOUT = "timeout"
-    """The time has passed, and the rollout goes on."""
     BLOCKED = "blocked"
-    """Something else needs an operator, such as missing hosts or a failed fetch."""
 
 
 class RolloutFailed(P2PError):

@@ -68,11 +68,15 @@ _FETCH_STATES: Final = frozenset(FetchState)
 
 
 class AgentState(StrEnum):
-    """Whether an agent still has its lease."""
+    """Whether an agent still has its lease.
+
+    Attributes:
+        LIVE: The agent has its lease.
+        GONE: The agent's lease has ended.
+    """
 
     LIVE = "live"
     GONE = "gone"
-    """The agent's lease has ended."""
 
 
 class AgentReport(NamedTuple):

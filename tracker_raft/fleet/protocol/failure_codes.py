@@ -21,24 +21,27 @@ _CODE: Final = re.compile(r"[a-z][a-z0-9_]{0,31}")
 
 
 class FailureCode(StrEnum):
-    """Why a host has failed to get a version, or to switch to it. Later releases may add codes."""
+    """Why a host has failed to get a version, or to switch to it. Later releases may add codes.
+
+    Attributes:
+        NO_ROOM: The store is at its limit, or the disk is full.
+        NO_SOURCE: No peer has sent the files.
+        DISK_HANGS: A call to the disk does not return.
+        UNTRUSTED_SIGNER: The host does not trust the version's signer.
+        NO_MIRROR: The agent runs without the mirror that a placed repository or image needs.
+        UNREACHABLE: The agent announces loopback, so other hosts cannot fetch its copy.
+        SWITCH_FAILED: The host has not completed its switch to the version.
+        OTHER: Only the message names the cause.
+    """
 
     NO_ROOM = "no_room"
-    """The store is at its limit, or the disk is full."""
     NO_SOURCE = "no_source"
-    """No peer has sent the files."""
     DISK_HANGS = "disk_hangs"
-    """A call to the disk does not return."""
     UNTRUSTED_SIGNER = "untrusted_signer"
-    """The host does not trust the version's signer."""
     NO_MIRROR = "no_mirror"
-    """The agent runs without the mirror that a placed repository or image needs."""
     UNREACHABLE = "unreachable"
-    """The agent announces loopback, so other hosts cannot fetch its copy."""
     SWITCH_FAILED = "switch_failed"
-    """The host has not completed its switch to the version."""
     OTHER = "other"
-    """Only the message names the cause."""
 
 
 _PHRASES: Final = {

@@ -44,17 +44,21 @@ REVISION_CHARS_MAX: Final = 64
 
 
 class RolloutState(StrEnum):
-    """How far an agent is with a name that it should have."""
+    """How far an agent is with a name that it should have.
+
+    Attributes:
+        HAS: The agent has all of the present version.
+        FETCHING: The agent is downloading the version, or syncing it to disk.
+        WAITING: The agent has not begun.
+        FAILED: The agent has failed, and may try again.
+        GONE: The agent's lease has ended.
+    """
 
     HAS = "has"
-    """The agent has all of the present version."""
     FETCHING = "fetching"
     WAITING = "waiting"
-    """The agent has not begun."""
     FAILED = "failed"
-    """The agent has failed, and may try again."""
     GONE = "gone"
-    """The agent's lease has ended."""
 
 
 def has_files(state: str, switch: str | None, percent: int) -> bool:

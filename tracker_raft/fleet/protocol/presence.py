@@ -15,17 +15,21 @@ _PROGRAM_BYTES_MAX: Final = 63
 
 
 class Presence(StrEnum):
-    """The state of the Python workers that follow a reference on one host."""
+    """The state of the Python workers that follow a reference on one host.
+
+    Attributes:
+        SERVING: They run, and have confirmed the version of their host.
+        WAITING: They have just started, and wait for a version that servers have proved.
+        STARTING: They have not yet confirmed the version of their host.
+        ABSENT: All have left. The host proves nothing, and takes a version once other servers have.
+        CRASHING: One after another dies in its load, or soon after it.
+    """
 
     SERVING = "serving"
     WAITING = "waiting"
-    """They have just started, and wait for a version that servers have proved."""
     STARTING = "starting"
-    """They have not yet confirmed the version of their host."""
     ABSENT = "absent"
-    """All have left. The host proves nothing, and takes a version once other servers have."""
     CRASHING = "crashing"
-    """One after another dies in its load, or soon after it."""
 
 
 class ServerReport(NamedTuple):

@@ -27,18 +27,21 @@ release 0.5.0 do."""
 
 
 class ReleaseState(StrEnum):
-    """Says what has become of a release."""
+    """Says what has become of a release.
+
+    Attributes:
+        IN_PROGRESS: The reference names the release's version, and some hosts do not run it yet.
+        COMPLETE: All hosts have come to run the release's version.
+        HALTED: A switch to the release's version has failed, so no further host takes it.
+        SUPERSEDED: Another release began before this one was complete.
+        UNDONE: The reference has gone back to an earlier release.
+    """
 
     IN_PROGRESS = "in_progress"
-    """The reference names the release's version, and some hosts do not run it yet."""
     COMPLETE = "complete"
-    """All hosts have come to run the release's version."""
     HALTED = "halted"
-    """A switch to the release's version has failed, so no further host takes it."""
     SUPERSEDED = "superseded"
-    """Another release began before this one was complete."""
     UNDONE = "undone"
-    """The reference has gone back to an earlier release."""
 
 
 @read("releases", role=READER)

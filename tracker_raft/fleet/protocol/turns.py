@@ -45,12 +45,18 @@ class TurnStep(StrEnum):
 
 
 class SwitchState(StrEnum):
-    """The state of a host's switch to a version."""
+    """The state of a host's switch to a version.
+
+    Attributes:
+        QUEUED: The host waits for its turn.
+        SWITCHING: The host has its turn, and is switching.
+        RETURNING: The switch has failed. The host keeps its turn while it goes back.
+        FAILED: The switch has failed.
+    """
 
     QUEUED = "queued"
     SWITCHING = "switching"
     RETURNING = "returning"
-    """The switch has failed. The host keeps its turn while it goes back."""
     FAILED = "failed"
 
 

@@ -43,17 +43,20 @@ class Agents:
 
     Each stands for a host of its name, with its own store, socket, zone and known signers.
     Any thread may use them.
+
+    Attributes:
+        options: More options for an agent, from its next start on:
+            ``options["a1"] = "--on-switch", "./reload.sh"``, then :meth:`kill` and :meth:`start`.
+        names: The names of the agents, in order.
+        prefix: The prefix of the names whose pushed copies :meth:`missing` checks on the disks. Set
+            it if a test publishes thousands of other names.
     """
 
     def __init__(self, cluster: Cluster, directory: Path, number: int) -> None:
         """Prepare ``number`` agents in ``directory``. None runs before :meth:`start`."""
         self.names = tuple(f"a{at}" for at in range(1, number + 1))
         self.prefix = ""
-        """The prefix of the names whose pushed copies :meth:`missing` checks on the disks. Set it
-        if a test publishes thousands of other names."""
         self.options: dict[str, Sequence[object]] = {}
-        """More options for an agent, from its next start on: ``options["a1"] = "--on-switch",
-        "./reload.sh"``, then :meth:`kill` and :meth:`start`."""
         self._cluster = cluster
         self._directory = directory
         # Not in the directory, nor in $TMPDIR: the path of a socket may have about 100 bytes.

@@ -23,25 +23,40 @@ TIME_LIMIT_S: Final = 60.0
 
 
 class Result(StrEnum):
+    """The outcome of a check for linearizability.
+
+    Attributes:
+        LINEARIZABLE: One order of the operations explains all their results.
+        NOT_LINEARIZABLE: No order of the operations explains all their results.
+        UNKNOWN: The search reached a limit. The history may be linearizable or not.
+    """
+
     LINEARIZABLE = "linearizable"
     NOT_LINEARIZABLE = "not linearizable"
     UNKNOWN = "unknown"
-    """The search reached a limit. The history may be linearizable or not."""
 
 
 @dataclass(frozen=True, slots=True, repr=False)
 class Verdict:
     """The result of a check. True if the history is linearizable; ``str(verdict)`` has the reason
-    if not."""
+    if not.
+
+    Attributes:
+        result: Whether the history is linearizable, is not, or the search reached a limit.
+        operations: The operations that were checked.
+        steps: Number of calls to the model, a machine-independent measure of the work.
+        counterexample: The operations that no order explains. It is None unless the history is not
+            linearizable.
+        orders: A valid order of each part that was found linearizable, with the state after each
+            operation.
+        text: The result in words, which ``str()`` gives too.
+    """
 
     result: Result
     operations: tuple[TimedOperation, ...]
     steps: int
-    """Number of calls to the model, a machine-independent measure of the work."""
     counterexample: Counterexample | None
     orders: tuple[tuple[tuple[TimedOperation, Hashable], ...], ...]
-    """A valid order of each part that was found linearizable, with the state after each
-    operation."""
     text: str
 
     def __bool__(self) -> bool:

@@ -38,27 +38,30 @@ less."""
 
 @dataclass(frozen=True, slots=True)
 class Counterexample:
-    """The shortest beginning of a history that no order explains, and the reason."""
+    """The shortest beginning of a history that no order explains, and the reason.
+
+    Attributes:
+        key: The key of the failing part of the history (:meth:`Model.partition`), or None if there
+            is only one part.
+        operations: All operations that were called before ``blocked`` returned, sorted by the time
+            of their call.
+        blocked: The operation whose return no order explains.
+        order: A valid order of the operations that returned before ``blocked``, with the state
+            after each.
+        states: Every state that is possible just before ``blocked`` returns.
+        core: The few operations that contradict each other, including ``blocked``, sorted by the
+            time of their call.
+        core_begins_in: The states that are possible before the operations in ``core``. None means
+            that those operations are impossible in every state that the history reaches.
+    """
 
     key: Hashable
-    """The key of the failing part of the history (:meth:`Model.partition`), or None if there is
-    only one part."""
     operations: tuple[TimedOperation, ...]
-    """All operations that were called before ``blocked`` returned, sorted by the time of their
-    call."""
     blocked: TimedOperation
-    """The operation whose return no order explains."""
     order: tuple[tuple[TimedOperation, Hashable], ...]
-    """A valid order of the operations that returned before ``blocked``, with the state after
-    each."""
     states: tuple[Hashable, ...]
-    """Every state that is possible just before ``blocked`` returns."""
     core: tuple[TimedOperation, ...]
-    """The few operations that contradict each other, including ``blocked``, sorted by the time of
-    their call."""
     core_begins_in: tuple[Hashable, ...] | None
-    """The states that are possible before the operations in ``core``. None means that those
-    operations are impossible in every state that the history reaches."""
 
     def text(self, model: Model) -> str:
         """Return a readable report with the contradicting operations, the possible states, and the

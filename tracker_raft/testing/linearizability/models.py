@@ -16,12 +16,15 @@ from tracker_raft.testing.linearizability.operations import TimedOperation
 
 class Model:
     """The specification of an object when its operations run one at a time. A history is checked
-    against it."""
+    against it.
+
+    Attributes:
+        initial: The initial state. States are hashable and never changed in place.
+        returns_nothing: Names of operations whose output None is omitted in reports.
+    """
 
     initial: Hashable = None
-    """The initial state. States are hashable and never changed in place."""
     returns_nothing: frozenset[str] = frozenset()
-    """Names of operations whose output None is omitted in reports."""
 
     def step(self, state: Any, input: Any, output: Any) -> tuple[bool, Hashable]:
         """Return whether the operation may give ``output`` in ``state``, and the state after it."""

@@ -36,9 +36,16 @@ UNKNOWN: Final = _Unknown()
 class TimedOperation:
     """One operation of one client.
 
-    ``returned`` is None if the outcome is unknown: the call reported that, or never ended. Such an
-    operation may take effect at any time after its call, or never. A known ``output`` applies
-    whenever it takes effect.
+    Attributes:
+        client: The name of the client.
+        input: What the client asked for, such as ``("write", 3)``.
+        output: What the operation returned, or ``UNKNOWN``. A known output applies whenever the
+            operation takes effect.
+        called: When the client made the call, in seconds since the history began. A history from a
+            log has line numbers instead.
+        returned: When the call returned, by the same clock. None means that the outcome is unknown:
+            the call reported that, or never ended. Such an operation may take effect at any time
+            after its call, or never.
     """
 
     client: str
@@ -50,8 +57,14 @@ class TimedOperation:
 
 @dataclass(frozen=True, slots=True)
 class FaultInterval:
-    """A fault that lasted from ``began`` to ``ended``. If ``ended`` is None, it lasted until the
-    end of the history."""
+    """One fault in a history.
+
+    Attributes:
+        name: The fault, in words.
+        began: When the fault began, in seconds since the history began.
+        ended: When the fault ended, in seconds since the history began. None means that it lasted
+            until the end of the history.
+    """
 
     name: str
     began: float

@@ -41,26 +41,33 @@ def _peers(values: Sequence[object]) -> tuple[str, ...]:
 @dataclass(frozen=True, slots=True)
 class VersionCopies(AsJson):
     """The agents that should hold one version, and those that have it verified and synced to
-    disk."""
+    disk.
+
+    Attributes:
+        file: The record of the version.
+        wanted: The number of copies that were asked for. 0 means that the version is not kept.
+        held: How many of :attr:`hosts` hold the version.
+        hosts: The agents that are chosen to keep the version. One that fails stays listed until
+            others hold it.
+        holders: The peer ids of the first 100 agents that hold the version, chosen or not.
+        apart: The peer id of an agent that gets a copy only if no other agent can, or empty text.
+        checked: The peer ids of those that are :attr:`held`, and that hash their copies again for a
+            push.
+        on: The labels that the chosen agents must have. Only :meth:`~CopyCalls.copies` reads them.
+    """
 
     file: FileRecord
     wanted: int
-    """The number of copies that were asked for. 0 means that the version is not kept."""
     held: int
-    """How many of :attr:`hosts` hold the version."""
     hosts: tuple[RolloutHost, ...]
-    """The agents that are chosen to keep the version. One that fails stays listed until others hold
-    it."""
     holders: tuple[str, ...] = field(metadata=sent_as(read=_peers))
-    """The peer ids of the first 100 agents that hold the version, chosen or not."""
     apart: str = field(default="", metadata=sent_as(required=True))
     checked: tuple[str, ...] = field(default=(), metadata=sent_as(read=_peers))
-    """The peer ids of those that are :attr:`held`, and that hash their copies again for a push."""
     on: str = ""
-    """The labels that the chosen agents must have. Only :meth:`~CopyCalls.copies` reads them."""
 
     @property
     def is_complete(self) -> bool:
+        """Whether the version is kept, and has all its wanted copies."""
         return 0 < self.wanted <= self.held
 
     @property
@@ -81,7 +88,14 @@ class VersionCopies(AsJson):
 
 @dataclass(frozen=True, slots=True)
 class MissingCopies(AsJson):
-    """A kept version with fewer copies than wanted."""
+    """A kept version with fewer copies than wanted.
+
+    Attributes:
+        name: The name that the version belongs to.
+        version: The number of the version.
+        wanted: The number of copies that were asked for.
+        held: The number of copies that agents hold.
+    """
 
     name: str
     version: int
@@ -102,18 +116,22 @@ class HeldCopies(AsJson):
 
 @dataclass(frozen=True, slots=True)
 class Draining(AsJson):
-    """The progress of a drain, which moves the needed copies off a host."""
+    """The progress of a drain, which moves the needed copies off a host.
+
+    Attributes:
+        host: The name of the host.
+        agents: The peer ids of the host's live agents.
+        needed: The versions that would have too few copies without this host, as ``NAME@vN``.
+        unknown: Agents whose copies are not known: they have just started, or run release 0.2.0.
+        backed_up: The number of versions that only this host has, and that the latest backup's
+            names and tags point at. They do not hold up the drain, and may not move.
+    """
 
     host: str
     agents: tuple[str, ...]
-    """The peer ids of the host's live agents."""
     needed: tuple[str, ...]
-    """The versions that would have too few copies without this host, as ``NAME@vN``."""
     unknown: tuple[str, ...]
-    """Agents whose copies are not known: they have just started, or run release 0.2.0."""
     backed_up: int = 0
-    """The number of versions that only this host has, and that the latest backup's names and tags
-    point at. They do not hold up the drain, and may not move."""
 
     @property
     def is_complete(self) -> bool:
