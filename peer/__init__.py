@@ -1,5 +1,19 @@
-"""The piece-exchange peer: it shares files and directories, and fetches them from many peers at
-once.
+"""Shares files and directories, and fetches them from many peers at once.
+
+This is the half of the library that moves files. The package ``tracker_raft`` has the trackers,
+through which peers find each other. ::
+
+    from peer import fetch, share
+
+    with share("model.bin", "models/a", trackers=["127.0.0.1:7000"]):  # served during the block
+        fetch("models/a", "copy.bin", trackers=["127.0.0.1:7000"])
+
+:func:`follow` fetches each new version, and :func:`open` reads a file while it arrives. A
+:class:`Peer` has the same calls, and keeps its connections between them. :class:`AsyncPeer` is for
+asyncio. :func:`push` and :func:`path` are for a fleet, whose agents keep files on many hosts.
+
+``docs/library.md`` is the guide, and ``docs/python.md`` is the reference. ``docs/errors.md``
+explains each error. The rest of this text is for readers of the source.
 
 To learn how it works, read these five files first:
 
@@ -8,17 +22,6 @@ To learn how it works, read these five files first:
 3. ``files/store.py`` verifies each piece, and then writes it.
 4. ``transfer/upload/seeder.py`` serves pieces to other peers.
 5. ``assembly.py`` puts a :class:`Peer` together.
-
-Programs use it like this::
-
-    from peer import Peer, fetch, share
-
-    with share("model.bin", "models/a", trackers=["127.0.0.1:7000"]):
-        ...                                             # served while the block runs
-    fetch("models/a", "copy.bin", trackers=["127.0.0.1:7000"])
-
-``docs/library.md`` is the guide, and ``docs/python.md`` is the reference. ``docs/errors.md``
-explains each error.
 
 Read the core in this order, from the lowest layer up:
 

@@ -91,34 +91,38 @@ class Peer(FleetCalls, OriginCalls):
 
     Applications use these calls::
 
-        push(path, name)        publish files that agents keep
         share(path, name)       publish files, and serve them from here
         fetch(reference, dest)  copy a version to a path
         follow(reference)       get each new version
         open(reference, path)   read one file while it arrives
-        path(reference)         find a version in the agent's store
         list_files(reference)   list a version's files
+        push(path, name)        in a fleet: publish files that agents keep
+        path(reference)         in a fleet: find a version in the agent's store
 
     Use it in a ``with`` statement, or call :meth:`close`. Any thread may use it. An argument that
     is missing or None comes from ``settings``. With an identity, the peer serves other machines,
     but only peers of its cluster.
 
     Args:
-        trackers: A list of addresses, such as ``["10.0.0.1:7000"]``. One live tracker is enough.
-            A :class:`~tracker_raft.Cluster` gives its addresses and its identity.
+        trackers: A list of addresses, such as ``["10.0.0.1:7000"]``. One live tracker is enough. A
+            :class:`~tracker_raft.Cluster` or :class:`~tracker_raft.TrackerNode` gives its addresses
+            and its identity.
         settings: The :class:`Settings` that supply missing arguments. The default reads the
             environment and ``p2p.toml``.
         identity: The directory with the credentials, or ``"none"`` to connect without them.
-        bind: The ``host:port`` to serve on; port 0 picks a free port. With trackers on loopback,
-            the default is loopback. Otherwise it is the address that reaches them, also after that
-            has changed, and sharing needs an identity or ``insecure``.
+        bind: The ``host:port`` to serve on; port 0 picks a free port. The default is loopback if
+            the trackers are on loopback. Otherwise it is the address from which this machine
+            reaches the trackers, and the peer follows that address when it changes. Sharing beyond
+            loopback needs an identity or ``insecure``.
         advertise: The ``host`` or ``host:port`` that other peers connect to. The default is
             ``bind``.
         peer_id: The name of this peer in swarms. None generates one. With an identity, the peer
             appends the start of its key id, and only that key can use the name.
-        zone: The name of the location. One host of a zone brings each byte in, and the others get
-            it from within the zone.
-        insecure: Serve other machines without authentication or encryption.
+        zone: The name of this peer's location, such as a rack. One peer of a zone brings each byte
+            in, and the others get it from within the zone.
+        insecure: Let a peer without an identity serve other machines, with no authentication or
+            encryption. It turns off no protection of a peer that has an identity. A peer has no
+            ``secure``, because that argument creates the identity of a cluster.
         client: A client to use instead of ``trackers`` (:mod:`peer.trackers`). The caller closes
             it.
         limits: Connection limits and time-outs, as :class:`PeerLimits`.
@@ -129,8 +133,8 @@ class Peer(FleetCalls, OriginCalls):
         pieces: With an identity, ``"tls"`` encrypts connections to peers, ``"clear"`` does not, and
             ``"auto"`` encrypts those between machines. The stricter of two peers decides.
         http: The ``host:port`` for metrics and health. Port 0 picks a free port; see :attr:`http`.
-        agent: The path of an agent's socket, or False to fetch without an agent. The default is
-            this user's agent, if one runs.
+        agent: In a fleet: the path of an agent's socket, or False to fetch without an agent. The
+            default is this user's agent, if one runs.
         origins: Prefixes of the origin URLs that this peer may read with this user's rights.
         signed_by: The default of ``signed_by`` for all calls; see :meth:`fetch`.
 
@@ -250,7 +254,8 @@ class Peer(FleetCalls, OriginCalls):
     ) -> peer.Shared:
         """Publish a file or directory, and serve it until this peer closes.
 
-        After an error, the files are neither served nor published, unless the outcome is unknown.
+        After an error, the files are not served. They are not published either, unless the error is
+        ``OutcomeUnknown``, which leaves that open.
 
         Args:
             path: The file or directory.
@@ -268,13 +273,15 @@ class Peer(FleetCalls, OriginCalls):
             progress: Receives the number of hashed bytes and the total.
             on_withdrawn: Receives the reason, in another thread, when a served file has changed and
                 this peer has stopped serving it. With ``watch``, only when the share has ended.
-            watch: Publish a new version whenever edits have settled, without the swap and lock
-                files of editors. The share ends if somebody else changes or places the name. It
-                needs no ``replace`` if the newest version is from an ended watched share of this
-                machine, with the same path, patterns and ``follow_links``.
+            watch: Publish a new version whenever edits have settled, and leave out the swap and
+                lock files of editors. The share ends if somebody else changes the name, or places
+                it in a fleet. When you restart a watched share on this machine with the same path,
+                patterns and ``follow_links``, it needs no ``replace`` if it published the newest
+                version.
             live: Watch a folder in which people work, and whose files do not depend on each other.
-                Each file is published once it has settled, and a log while it grows. One that is
-                restless or unreadable keeps its last entry. This implies ``watch``.
+                Each file is published once its own edits have settled, and a log file also while it
+                grows. A file that keeps changing, or cannot be read, stays as it was last
+                published. This implies ``watch``.
             on_published: With ``watch``, receives each later version, in another thread.
 
         Returns:
@@ -283,7 +290,10 @@ class Peer(FleetCalls, OriginCalls):
         Raises:
             BadRequest: An argument is invalid.
             Conflict: The name has other files, and ``replace`` is not set. Or ``watch`` is set, and
-                the name was pushed or placed.
+                the name was pushed or placed in a fleet.
+            Contended: Other writers of the name were ahead until the deadline. Nothing changed, and
+                a repeat may succeed. It is also an ``Unavailable``, an ``Outdated`` and a
+                ``Conflict``, so catch it before ``Conflict``.
             LocalError: The files cannot be read, or the peer cannot listen.
             Unavailable: No tracker answered, or the cluster has no leader.
             OutcomeUnknown: The reply was lost, so the change may have happened.
@@ -368,6 +378,9 @@ class Peer(FleetCalls, OriginCalls):
         Raises:
             BadRequest: An argument is invalid.
             Conflict: The name has other files, and ``replace`` is not set.
+            Contended: Other writers of the name were ahead until the deadline. Nothing changed, and
+                a repeat may succeed. It is also an ``Unavailable``, an ``Outdated`` and a
+                ``Conflict``, so catch it before ``Conflict``.
             LocalError: The files cannot be read, or the peer cannot listen.
             Unavailable: No tracker answered, or the cluster has no leader.
             OutcomeUnknown: The reply was lost, so the change may have happened.
@@ -444,14 +457,15 @@ class Peer(FleetCalls, OriginCalls):
     ) -> bool:
         """Wait until other peers have downloaded a version completely.
 
-        A peer counts even if it has left since. The call keeps asking trackers that do not answer.
+        A peer counts even if it has left since. While no tracker answers, the call keeps waiting.
 
         Args:
             content: ``NAME@TAG``, ``NAME@vN``, a record or a content id.
             copies: How many other peers to wait for.
             poll_s: The time between two requests to the trackers.
             deadline_s: Give up after this time. None sets no limit.
-            stop: Waits for the given seconds and returns True to give up, as ``Event.wait`` does.
+            stop: A function such as ``event.wait``, to give up early. Between two requests, the
+                call passes it the seconds to wait, and gives up if it returns True.
 
         Returns:
             True once enough peers have a copy. False after the deadline or a stop.
@@ -525,21 +539,23 @@ class Peer(FleetCalls, OriginCalls):
         """Download a version to a file or directory, and verify it.
 
         An interrupted fetch resumes where it stopped. If another process is fetching to the same
-        destination, the call waits for that process. A name or tag whose version loses all its
-        sources moves on to the next one that is served.
+        destination, the call waits for that process. If you fetch a name or a tag, and all peers of
+        its version leave, the call fetches a later version that the name or tag has moved to.
 
         Args:
-            name_or_id: ``NAME``, ``NAME@TAG``, ``NAME@vN``, a record or a content id. For a stored
-                version, the first 16 digits of the id are enough.
+            name_or_id: ``NAME``, ``NAME@TAG``, ``NAME@vN``, a record or a content id. The first 16
+                digits of an id are enough, unless the cluster has too many names to search.
             dest: Where to write. The default is the last segment of the name, in the current
-                directory. A path that ends with a slash is the parent directory, and for a single
-                file, so is an existing directory.
+                directory. If ``dest`` ends with a slash, the version goes inside it, under that
+                segment. A single file also goes inside an existing directory.
             signed_by: The key or name of a publisher, or a list. One of them must have signed the
                 version. The default is the first signer that this user saw for the name.
-            fresh: Fail if no tracker answers. By default, the call then logs a warning and uses the
-                stored version that this host verified last. A fresh call also gets the
-                tag's version while this host's symlink waits for its turn.
-            offline: Ask no tracker, and use only the store of this host. None uses the setting.
+            fresh: Always ask the trackers, and fail if none answers. This matters only on a machine
+                with an agent's store. There, the default is to log a warning and use the stored
+                version instead, and to stay at the host's version while it waits for its turn in a
+                rollout.
+            offline: Ask no tracker, and use only the agent's store on this machine. None uses the
+                setting.
             include: Take only the matching files of a directory. One pattern or a list, such as
                 ``"*.json"``.
             exclude: Leave out the matching files of a directory.
@@ -554,10 +570,12 @@ class Peer(FleetCalls, OriginCalls):
             deadline_s: Fail after this time in total. None sets no limit.
             timeout_s: The former name of ``stall_timeout_s``.
             cancel: Set this event from another thread to stop the call.
-            link: Make read-only hard links to the agent's store instead of copies.
+            link: On a machine with an agent: make read-only hard links to its store instead of
+                copies.
             verify: Hash every file, even one that is hard-linked or shows no sign of change.
-            local: Pieces that this host already has. The agent uses it.
-            previous: The base for deltas, instead of the files that ``update`` replaces.
+            local: Pieces that this machine already has. Only agents pass it.
+            previous: An earlier version on this machine, from which the fetch takes unchanged data.
+                The default is the files that ``update`` replaces.
             on_start: Receives the :class:`Download` when it starts.
             on_manifest: Receives the :class:`Manifest` before the call writes anything.
             on_withdrawn: Receives the reason, in another thread, when a served file has changed and
@@ -571,8 +589,8 @@ class Peer(FleetCalls, OriginCalls):
             BadRequest: An argument is invalid.
             NotFound: The name or version does not exist.
             NotTrusted: No accepted publisher signed the version.
-            NoSource: No peer sent the missing data in time. Of a live version, the complete files
-                have arrived if its ``missing`` names the others.
+            NoSource: No peer sent the missing data in time. For a version of a ``live`` share, the
+                error's ``missing`` may name the absent files; all others have then arrived.
             LocalError: ``dest`` holds other files, or cannot be written.
             Cancelled: ``cancel`` was set.
             Unavailable: No tracker answered, or the cluster has no leader.
@@ -639,39 +657,45 @@ class Peer(FleetCalls, OriginCalls):
         """Download a name, and then each version that replaces it.
 
         The call does nothing until the program iterates, and warns if it never does. It outlasts
-        outages, retries failed downloads, and waits for a name that does not exist yet. Other files
-        in ``dest`` stay. If a version needs the path of one, that file becomes ``NAME.kept``, with
-        a warning.
+        outages, retries failed downloads, and waits for a name that does not exist yet. Your own
+        files in ``dest`` stay. If a new version needs the path of such a file, the call appends
+        ``.kept`` to that file's name, and logs a warning.
 
         Args:
             name: ``NAME`` or ``NAME@TAG``.
             dest: Where to write. The default is the last segment of the name, in the current
-                directory. A path that ends with a slash is the parent directory.
-            load: A plain or async function that gets each version at a path of its own, from the
-                start of the ``with`` block on. If it raises, the old version stays, and a rollout
-                on this host fails. ``dest``, if given, gets a copy of each version that has loaded.
-            children: Whether forked children call ``load`` too. Pass False if they need no model,
-                like the helpers of a GPU server. The workers of gunicorn and uWSGI follow in any
-                case.
+                directory. If ``dest`` ends with a slash, the version goes inside it, under that
+                segment.
+            load: For a server: a plain or async function that loads a version, so that the program
+                need not iterate. While the ``with`` block runs, it gets each version at a path of
+                its own. If it raises, the old version stays; in a fleet, the rollout then fails on
+                this host. ``dest``, if given, gets a copy of each version that has loaded.
+            children: With ``load``: whether forked children call it too. Pass False if they do not
+                need the files, like the helpers of a GPU server. The workers of gunicorn and uWSGI
+                call it in any case.
             signed_by: The key or name of a publisher, or a list. One of them must have signed the
                 version. The default is the first signer that this user saw for the name.
-            fresh: Ask the trackers for the first version too. By default, the stored version may
-                come first if no tracker answers. A fresh call also follows the tag instead of the
-                symlink of a name that is placed on this host with a limit.
-            offline: Ask no tracker, give only the stored version, and end. None uses the setting.
-            link: Make read-only hard links to the agent's store instead of copies.
+            fresh: Get even the first version from the trackers. By default, the first result may be
+                a version that is already on this machine, if no tracker answers. In a fleet,
+                ``fresh`` also takes each version of a tag at once, without waiting for this host's
+                turn in a rollout.
+            offline: Ask no tracker, give only the version in the agent's store on this machine, and
+                end. None uses the setting.
+            link: On a machine with an agent: make read-only hard links to its store instead of
+                copies.
             seed: Serve each version to other peers.
             progress: Receives a :class:`Progress` about ten times a second.
             stall_timeout_s: Retry a download after this time without progress. The default is 30
                 seconds.
-            deadline_s: Fail when no tracker has answered for this time. With None, that happens
-                only at a start without a version, after 10 seconds.
+            deadline_s: Fail when no tracker has answered for this time. With None, the call
+                outlasts every outage, except at its start: it fails after 10 seconds if no tracker
+                answers and this machine has no version.
             cancel: Set this event from another thread to end the iteration.
 
         Returns:
-            A :class:`Following`, which gives a :class:`Fetched` for each complete version.
-            Without ``load``, a live version may lack the files in its ``missing``, and keeps the
-            edits in its ``edited``.
+            A :class:`Following`, which gives a :class:`Fetched` for each complete version. Without
+            ``load``, a version of a ``live`` share may be incomplete: ``missing`` names the files
+            that no peer had, and ``edited`` those that keep your own edits.
 
         Raises:
             BadRequest: An argument is invalid.
@@ -721,21 +745,23 @@ class Peer(FleetCalls, OriginCalls):
         files while the file is open. Reads raise the same errors as this call.
 
         Args:
-            name_or_id: ``NAME``, ``NAME@TAG``, ``NAME@vN``, a record or a content id. For a stored
-                version, the first 16 digits of the id are enough.
+            name_or_id: ``NAME``, ``NAME@TAG``, ``NAME@vN``, a record or a content id. The first 16
+                digits of an id are enough, unless the cluster has too many names to search.
             path: The file to open, if the version is a directory. Without it, a directory gives
                 the list of its files as JSON.
             signed_by: The key or name of a publisher, or a list. One of them must have signed the
                 version. The default is the first signer that this user saw for the name.
-            fresh: Fail if no tracker answers. By default, the call then logs a warning and uses the
-                stored version that this host verified last. A fresh call also gets the
-                tag's version while this host's symlink waits for its turn.
-            offline: Ask no tracker, and use only the store of this host. None uses the setting.
+            fresh: Always ask the trackers, and fail if none answers. This matters only on a machine
+                with an agent's store. There, the default is to log a warning and use the stored
+                version instead, and to stay at the host's version while it waits for its turn in a
+                rollout.
+            offline: Ask no tracker, and use only the agent's store on this machine. None uses the
+                setting.
             stall_timeout_s: Fail after this time without progress, also in later reads. The default
                 is 30 seconds.
             deadline_s: Fail if the file is not open after this time. None sets no limit.
             timeout_s: The former name of ``stall_timeout_s``.
-            on_close: Runs when the file closes.
+            on_close: A function that is called when the file closes.
             on_demand: Fetch only the pieces that the program reads, and a few ahead of sequential
                 reads.
 
@@ -825,14 +851,16 @@ class Peer(FleetCalls, OriginCalls):
         """List the files of a version without downloading them.
 
         Args:
-            name_or_id: ``NAME``, ``NAME@TAG``, ``NAME@vN``, a record or a content id. For a stored
-                version, the first 16 digits of the id are enough.
+            name_or_id: ``NAME``, ``NAME@TAG``, ``NAME@vN``, a record or a content id. The first 16
+                digits of an id are enough, unless the cluster has too many names to search.
             signed_by: The key or name of a publisher, or a list. One of them must have signed the
                 version. The default is the first signer that this user saw for the name.
-            fresh: Fail if no tracker answers. By default, the call then logs a warning and uses the
-                stored version that this host verified last. A fresh call also gets the
-                tag's version while this host's symlink waits for its turn.
-            offline: Ask no tracker, and use only the store of this host. None uses the setting.
+            fresh: Always ask the trackers, and fail if none answers. This matters only on a machine
+                with an agent's store. There, the default is to log a warning and use the stored
+                version instead, and to stay at the host's version while it waits for its turn in a
+                rollout.
+            offline: Ask no tracker, and use only the agent's store on this machine. None uses the
+                setting.
             deadline_s: Fail after this time in total. None sets no limit.
             stall_timeout_s: Fail after this time without progress, such as ``"2m"``. The default is
                 30 seconds.
@@ -906,18 +934,21 @@ class Peer(FleetCalls, OriginCalls):
         """Find the version that :meth:`fetch` would download, and check its signature.
 
         Args:
-            name_or_id: ``NAME``, ``NAME@TAG``, ``NAME@vN``, a record or a content id. For a stored
-                version, the first 16 digits of the id are enough.
+            name_or_id: ``NAME``, ``NAME@TAG``, ``NAME@vN``, a record or a content id. The first 16
+                digits of an id are enough, unless the cluster has too many names to search.
             signed_by: The key or name of a publisher, or a list. One of them must have signed the
                 version. The default is the first signer that this user saw for the name.
-            fresh: Fail if no tracker answers. By default, the call then logs a warning and uses the
-                stored version that this host verified last. A fresh call also gets the
-                tag's version while this host's symlink waits for its turn.
-            offline: Ask no tracker, and use only the store of this host. None uses the setting.
+            fresh: Always ask the trackers, and fail if none answers. This matters only on a machine
+                with an agent's store. There, the default is to log a warning and use the stored
+                version instead, and to stay at the host's version while it waits for its turn in a
+                rollout.
+            offline: Ask no tracker, and use only the agent's store on this machine. None uses the
+                setting.
             deadline_s: Fail after this time in total. None sets no limit.
 
         Returns:
-            An object with the ``content`` id, and the ``record`` of the version if it has one.
+            A :class:`Resolved`, with the ``content`` id, and the ``record`` of the version if it
+            has one.
 
         Raises:
             BadRequest: An argument is invalid.

@@ -1,12 +1,7 @@
-"""A tracker that records which files exist and which peers serve them, replicated with Raft.
+"""A library for clusters of trackers, which record which files exist and which peers serve them.
 
-To learn how it works, read these five files first:
-
-1. ``node/tracker.py`` puts one tracker together.
-2. ``machine/tracker_machine.py`` applies the log to the replicated state.
-3. ``raft/replica.py`` keeps that log equal on all trackers.
-4. ``server/requests.py`` takes a client's request to the replica.
-5. ``client/transport/requester.py`` sends a request, and repeats it when a tracker fails.
+The trackers replicate their state with Raft, so a cluster works while most of them run. The package
+``peer`` is the other half of the library, and moves the files.
 
 Most programs need two names::
 
@@ -22,7 +17,6 @@ Applications use these calls of :class:`TrackerClient`::
     lookup, versions, files        read names
     watch                          iterate over changes as they happen
     peers                          list the peers that serve a version
-    place, wait_for_rollout        put a version on hosts
     status                         read the state of a tracker
 
 :class:`AsyncTrackerClient` has the calls that read, tag and place, for asyncio.
@@ -32,8 +26,21 @@ Applications use these calls of :class:`TrackerClient`::
 
 Tests use ``kill``, ``pause``, ``resume`` and ``restart`` of :class:`Cluster`. An error says whether
 the operation happened: :class:`Refused` (no), :class:`Unavailable` (no, but try again) or
-:class:`OutcomeUnknown` (perhaps). ``docs/errors.md`` explains each error. The package ``peer``
-moves the files. ``docs/library.md`` is the guide.
+:class:`OutcomeUnknown` (perhaps). :mod:`.testing` has more faults.
+
+An optional fleet manager builds on the library. There, ``place`` and ``wait_for_rollout`` of a
+client put a version on hosts.
+
+``docs/library.md`` is the guide, and ``docs/errors.md`` explains each error. The rest of this text
+is for readers of the source.
+
+To learn how it works, read these five files first:
+
+1. ``node/tracker.py`` puts one tracker together.
+2. ``machine/tracker_machine.py`` applies the log to the replicated state.
+3. ``raft/replica.py`` keeps that log equal on all trackers.
+4. ``server/requests.py`` takes a client's request to the replica.
+5. ``client/transport/requester.py`` sends a request, and repeats it when a tracker fails.
 
 The core, in reading order:
 

@@ -89,8 +89,9 @@ def share(
 ) -> Iterator[peer.Shared]:
     """Publish a file or directory, and serve it while the ``with`` block runs.
 
-    The call does nothing without ``with``, and warns. Use :func:`push` to publish a version that
-    stays available after the program ends.
+    The call does nothing without ``with``, and warns. After the block, the version stays published,
+    but only other peers that serve it can send it. In a fleet, :func:`push` leaves the files with
+    agents instead.
 
     Args:
         path: The file or directory.
@@ -105,8 +106,9 @@ def share(
         include: Take only the matching files of a directory. One pattern or a list, such as
             ``"*.json"``.
         exclude: Leave out the matching files, in addition to those that ``.p2pignore`` names.
-        watch: Publish a new version whenever edits have settled, without the swap and lock files
-            of editors. The share ends if somebody else changes or places the name.
+        watch: Publish a new version whenever edits have settled, and leave out the swap and lock
+            files of editors. The share ends if somebody else changes the name, or places it in a
+            fleet.
         live: Watch a folder in which people work, and publish each file once it has settled,
             whatever the others do. This implies ``watch``.
         **own: Settings of the :class:`Peer`: ``trackers``, ``settings``, ``identity``, ``bind``,
@@ -119,6 +121,9 @@ def share(
     Raises:
         BadRequest: An argument is invalid.
         Conflict: The name has other files, and ``replace`` is not set.
+        Contended: Other writers of the name were ahead until the deadline. Nothing changed, and a
+            repeat may succeed. It is also an ``Unavailable``, an ``Outdated`` and a ``Conflict``,
+            so catch it before ``Conflict``.
         LocalError: The files cannot be read, or the peer cannot listen.
         Unavailable: No tracker answered, or the cluster has no leader.
         OutcomeUnknown: The reply was lost, so the change may have happened.
@@ -171,23 +176,24 @@ def fetch(
     moves on to the next one that is served.
 
     Args:
-        name_or_id: ``NAME``, ``NAME@TAG``, ``NAME@vN``, a record or a content id. For a stored
-            version, the first 16 digits of the id are enough.
+        name_or_id: ``NAME``, ``NAME@TAG``, ``NAME@vN``, a record or a content id. The first 16
+            digits of an id are enough, unless the cluster has too many names to search.
         dest: Where to write. The default is the last segment of the name, in the current directory.
-            A path that ends with a slash is the parent directory, and for a single file, so is an
-            existing directory.
+            If ``dest`` ends with a slash, the version goes inside it, under that segment. A single
+            file also goes inside an existing directory.
         signed_by: The key or name of a publisher, or a list. One of them must have signed the
             version. The default is the first signer that this user saw for the name.
-        fresh: Fail if no tracker answers. By default, the call then logs a warning and uses the
-            stored version that this host verified last. A fresh call also gets the
-            tag's version while this host's symlink waits for its turn.
-        offline: Ask no tracker, and use only the store of this host. None uses the setting.
+        fresh: Always ask the trackers, and fail if none answers. This matters only on a machine
+            with an agent's store. There, the default is to log a warning and use the stored version
+            instead, and to stay at the host's version while it waits for its turn in a rollout.
+        offline: Ask no tracker, and use only the agent's store on this machine. None uses the
+            setting.
         include: Take only the matching files of a directory. One pattern or a list, such as
             ``"*.json"``.
         exclude: Leave out the matching files of a directory.
         update: Replace the files at ``dest`` that differ, once the download is complete. With
             ``include``, only matching files change. The call logs a warning if it deletes files.
-        link: Make read-only hard links to the agent's store instead of copies.
+        link: On a machine with an agent: make read-only hard links to its store instead of copies.
         verify: Hash every file, even one that is hard-linked or shows no sign of change.
         progress: Receives a :class:`Progress` about ten times a second.
         durable: Sync the files to disk before they appear, even if they replace nothing.
@@ -258,16 +264,17 @@ def open(  # meant to be used as ``peer.open``
     while the file is open. Reads raise the same errors as this call.
 
     Args:
-        name_or_id: ``NAME``, ``NAME@TAG``, ``NAME@vN``, a record or a content id. For a stored
-            version, the first 16 digits of the id are enough.
+        name_or_id: ``NAME``, ``NAME@TAG``, ``NAME@vN``, a record or a content id. The first 16
+            digits of an id are enough, unless the cluster has too many names to search.
         path: The file to open, if the version is a directory. Without it, a directory gives the
             list of its files as JSON.
         signed_by: The key or name of a publisher, or a list. One of them must have signed the
             version. The default is the first signer that this user saw for the name.
-        fresh: Fail if no tracker answers. By default, the call then logs a warning and uses the
-            stored version that this host verified last. A fresh call also gets the
-            tag's version while this host's symlink waits for its turn.
-        offline: Ask no tracker, and use only the store of this host. None uses the setting.
+        fresh: Always ask the trackers, and fail if none answers. This matters only on a machine
+            with an agent's store. There, the default is to log a warning and use the stored version
+            instead, and to stay at the host's version while it waits for its turn in a rollout.
+        offline: Ask no tracker, and use only the agent's store on this machine. None uses the
+            setting.
         stall_timeout_s: Fail after this time without progress, also in later reads. The default is
             30 seconds.
         deadline_s: Fail if the file is not open after this time. None sets no limit.
@@ -331,14 +338,15 @@ def path(
     and lasts until the store evicts the version.
 
     Args:
-        name_or_id: ``NAME``, ``NAME@TAG``, ``NAME@vN``, a record or a content id. For a stored
-            version, the first 16 digits of the id are enough.
+        name_or_id: ``NAME``, ``NAME@TAG``, ``NAME@vN``, a record or a content id. The first 16
+            digits of an id are enough, unless the cluster has too many names to search.
         signed_by: The key or name of a publisher, or a list. One of them must have signed the
             version. The default is the first signer that this user saw for the name.
-        fresh: Fail if no tracker answers. By default, the call then logs a warning and uses the
-            stored version that this host verified last. A fresh call also gets the
-            tag's version while this host's symlink waits for its turn.
-        offline: Ask no tracker, and use only the store of this host. None uses the setting.
+        fresh: Always ask the trackers, and fail if none answers. This matters only on a machine
+            with an agent's store. There, the default is to log a warning and use the stored version
+            instead, and to stay at the host's version while it waits for its turn in a rollout.
+        offline: Ask no tracker, and use only the agent's store on this machine. None uses the
+            setting.
         stall_timeout_s: Fail after this time without progress, such as ``"2m"``. The default is 30
             seconds.
         deadline_s: Fail after this time in total. None sets no limit.
@@ -397,41 +405,46 @@ def follow(
     """Download a name, and then each version that replaces it.
 
     The call does nothing until the program iterates, and warns if it never does. It outlasts
-    outages, retries failed downloads, and waits for a name that does not exist yet. Other files in
-    ``dest`` stay. If a version needs the path of one, that file becomes ``NAME.kept``, with a
-    warning.
+    outages, retries failed downloads, and waits for a name that does not exist yet. Your own files
+    in ``dest`` stay. If a new version needs the path of such a file, the call appends ``.kept`` to
+    that file's name, and logs a warning.
 
     Args:
         name: ``NAME`` or ``NAME@TAG``.
         dest: Where to write. The default is the last segment of the name, in the current directory.
-            A path that ends with a slash is the parent directory.
-        load: A plain or async function that gets each version at a path of its own, from the start
-            of the ``with`` block on. If it raises, the old version stays, and a rollout on this
-            host fails. ``dest``, if given, gets a copy of each version that has loaded.
-        children: Whether forked children call ``load`` too. Pass False if they need no model, like
-            the helpers of a GPU server. The workers of gunicorn and uWSGI follow in any case.
+            If ``dest`` ends with a slash, the version goes inside it, under that segment.
+        load: For a server: a plain or async function that loads a version, so that the program need
+            not iterate. While the ``with`` block runs, it gets each version at a path of its own.
+            If it raises, the old version stays; in a fleet, the rollout then fails on this host.
+            ``dest``, if given, gets a copy of each version that has loaded.
+        children: With ``load``: whether forked children call it too. Pass False if they do not need
+            the files, like the helpers of a GPU server. The workers of gunicorn and uWSGI call it
+            in any case.
         signed_by: The key or name of a publisher, or a list. One of them must have signed the
             version. The default is the first signer that this user saw for the name.
-        fresh: Ask the trackers for the first version too. By default, the stored version may come
-            first if no tracker answers. A fresh call also follows the tag instead of the symlink of
-            a name that is placed on this host with a limit.
-        offline: Ask no tracker, give only the stored version, and end. None uses the setting.
-        link: Make read-only hard links to the agent's store instead of copies.
+        fresh: Get even the first version from the trackers. By default, the first result may be a
+            version that is already on this machine, if no tracker answers. In a fleet, ``fresh``
+            also takes each version of a tag at once, without waiting for this host's turn in a
+            rollout.
+        offline: Ask no tracker, give only the version in the agent's store on this machine, and
+            end. None uses the setting.
+        link: On a machine with an agent: make read-only hard links to its store instead of copies.
         seed: Serve each version to other peers.
         progress: Receives a :class:`Progress` about ten times a second.
         stall_timeout_s: Retry a download after this time without progress. The default is 30
             seconds.
-        deadline_s: Fail when no tracker has answered for this time. With None, that happens only at
-            a start without a version, after 10 seconds.
+        deadline_s: Fail when no tracker has answered for this time. With None, the call outlasts
+            every outage, except at its start: it fails after 10 seconds if no tracker answers and
+            this machine has no version.
         cancel: Set this event from another thread to end the iteration.
         **own: Settings of the :class:`Peer`: ``trackers``, ``settings``, ``identity``, ``bind``,
             ``advertise``, ``insecure``, ``zone``, ``up_bytes_s``, ``down_bytes_s``, ``pieces``,
             ``agent`` and ``origins``. The environment and ``p2p.toml`` supply the rest.
 
     Returns:
-        A :class:`Following`, which gives a :class:`Fetched` for each complete version.
-        Without ``load``, a live version may lack the files in its ``missing``, and keeps the
-        edits in its ``edited``.
+        A :class:`Following`, which gives a :class:`Fetched` for each complete version. Without
+        ``load``, a version of a ``live`` share may be incomplete: ``missing`` names the files that
+        no peer had, and ``edited`` those that keep your own edits.
 
     Raises:
         BadRequest: An argument is invalid.
@@ -474,14 +487,15 @@ def list_files(
     """List the files of a version without downloading them.
 
     Args:
-        name_or_id: ``NAME``, ``NAME@TAG``, ``NAME@vN``, a record or a content id. For a stored
-            version, the first 16 digits of the id are enough.
+        name_or_id: ``NAME``, ``NAME@TAG``, ``NAME@vN``, a record or a content id. The first 16
+            digits of an id are enough, unless the cluster has too many names to search.
         signed_by: The key or name of a publisher, or a list. One of them must have signed the
             version. The default is the first signer that this user saw for the name.
-        fresh: Fail if no tracker answers. By default, the call then logs a warning and uses the
-            stored version that this host verified last. A fresh call also gets the
-            tag's version while this host's symlink waits for its turn.
-        offline: Ask no tracker, and use only the store of this host. None uses the setting.
+        fresh: Always ask the trackers, and fail if none answers. This matters only on a machine
+            with an agent's store. There, the default is to log a warning and use the stored version
+            instead, and to stay at the host's version while it waits for its turn in a rollout.
+        offline: Ask no tracker, and use only the agent's store on this machine. None uses the
+            setting.
         deadline_s: Fail after this time in total. None sets no limit.
         stall_timeout_s: Fail after this time without progress, such as ``"2m"``. The default is 30
             seconds.

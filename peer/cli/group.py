@@ -33,9 +33,10 @@ _ROWS: Final = (
     cls=Program,
     commands=Commands(_ROWS),
     context_settings={"help_option_names": ["-h", "--help"]},
-    help="Distribute files to a fleet of hosts, peer to peer. A Raft cluster of trackers records "
-    "the names, their versions, and which hosts have them. Python programs use the same "
-    "cluster with 'import tracker_raft'.",
+    help="Run a Raft-replicated cluster of trackers, and share files through it, peer to peer. The "
+    "trackers record the names, their versions, and which peers have them. Python programs do the "
+    "same with the library: 'import tracker_raft' and 'import peer'. Optional agents build on it, "
+    "and keep files on a fleet of hosts.",
 )
 @click.version_option(package_name="tracker-raft")
 def main() -> None: ...

@@ -43,7 +43,7 @@ def peer_options(function: _Function) -> _Function:
         click.option(
             "--insecure",
             is_flag=True,
-            help="Serve other machines, without authentication or encryption.",
+            help="Without an identity, serve other machines with no authentication or encryption.",
         ),
         click.option(
             "--zone",

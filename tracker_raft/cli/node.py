@@ -164,15 +164,18 @@ does in a stopped process, and that wakes no waiting thread."""
     is_flag=True,
     cls=OrVariable,
     envvar="P2P_NODE_INSECURE",
-    help="Allow listening beyond loopback without an identity. Nobody is authenticated.",
+    help="Let a tracker without an identity listen beyond loopback, where a new cluster gets one "
+    "by default. Anybody who reaches it can then change everything. This is not the opposite of "
+    "--secure, which matters only on loopback, and it removes no existing identity.",
 )
 @click.option(
     "--secure",
     is_flag=True,
     cls=OrVariable,
     envvar="P2P_NODE_SECURE",
-    help="Give a new cluster an identity even on a loopback address. On other addresses, a new "
-    "cluster gets an identity unless you pass --insecure.",
+    help="Give a new cluster an identity even on loopback, where it has none by default. Only "
+    "clients with a certificate can then connect. On other addresses, a new cluster gets an "
+    "identity unless you pass --insecure.",
 )
 @trust_option(
     "The option applies only at the first start of a cluster; 'trust' changes it later. "

@@ -97,8 +97,9 @@ is busy now."""
     "--secure/--insecure",
     default=None,
     help="Whether the trackers accept only your commands, by TLS with certificates. With "
-    "--insecure, every user of this machine has full access. --secure also converts an insecure "
-    "cluster. Default: a new cluster is secure, and an existing cluster stays as it is.",
+    "--insecure, every user of this machine has full access. Unlike 'node --insecure', it never "
+    "opens the cluster to other machines. --secure also converts an insecure cluster. Default: a "
+    "new cluster is secure, and an existing cluster stays as it is.",
 )
 @trust_option("Default: pinned for a new cluster; an existing cluster keeps its setting.")
 @click.option(

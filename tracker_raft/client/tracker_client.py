@@ -193,9 +193,9 @@ class TrackerClient(SwarmCalls, OtherCalls):
         remove(name)                 remove a name or one version
         watch(prefix)                iterate over changes as they happen
         peers(reference)             list the peers that serve a version
-        place(reference)             tell hosts to keep a version
-        wait_for_rollout(reference)  wait until those hosts have it
         status()                     read the state of a tracker
+        place(reference)             in a fleet: tell hosts to keep a version
+        wait_for_rollout(reference)  in a fleet: wait until those hosts have it
 
     A reference is ``NAME``, ``NAME@TAG``, ``NAME@vN``, a :class:`FileRecord`, or a result that has
     a ``record``. ``docs/library.md`` is the guide.
@@ -211,12 +211,14 @@ class TrackerClient(SwarmCalls, OtherCalls):
     :class:`LocalError` if the client is closed. A write may raise :class:`OutcomeUnknown`.
 
     Args:
-        trackers: A list of addresses, such as ``["10.0.0.1:7000"]``. One live tracker is enough.
-            None uses the settings, or else the addresses that ``join`` or ``up`` has saved, also
-            those that it saves later. The client logs and ignores invalid addresses, unless all
-            are invalid. A :class:`Cluster` gives its addresses and its identity.
+        trackers: A list of addresses, such as ``["10.0.0.1:7000"]``. One live tracker is enough. A
+            :class:`Cluster` or :class:`TrackerNode` gives its addresses and its identity. None uses
+            the settings. If they name no trackers, the client uses the addresses that the command
+            ``join`` or ``up`` has saved, and notices when those change. The client logs and ignores
+            invalid addresses, unless all are invalid.
         identity: The directory with the credentials, or ``"none"`` to connect without them. None
-            uses the settings. The client uses a :class:`Credentials` object with any trackers.
+            uses the settings. You can also pass a :class:`Credentials` object, which the client
+            then presents whichever trackers it connects to.
         settings: The :class:`Settings` that supply missing arguments. The default reads the
             environment and ``p2p.toml``.
         deadline_s: The default time for a call with its retries, such as ``"30s"``.
@@ -318,7 +320,9 @@ class TrackerClient(SwarmCalls, OtherCalls):
 
         Args:
             name_or_content: ``NAME``, ``NAME@TAG``, ``NAME@vN``, a record or a content id.
-            level: How fresh the answer must be: ``"linearizable"``, ``"session"`` or ``"local"``.
+            level: How fresh the answer must be. ``"linearizable"`` includes every acknowledged
+                write, ``"session"`` all that this client has seen, and ``"local"`` whatever one
+                tracker has.
             deadline_s: The time for the whole call with its retries, such as ``"30s"``. None uses
                 the default of the client.
 
@@ -388,7 +392,9 @@ class TrackerClient(SwarmCalls, OtherCalls):
             prefix: Take only names that start with this text.
             after: Start after this name, which is the last name of the previous page.
             limit: The size of the page, from 1 to 1000.
-            level: How fresh the answer must be: ``"linearizable"``, ``"session"`` or ``"local"``.
+            level: How fresh the answer must be. ``"linearizable"`` includes every acknowledged
+                write, ``"session"`` all that this client has seen, and ``"local"`` whatever one
+                tracker has.
             deadline_s: The time for the whole call with its retries, such as ``"30s"``. None uses
                 the default of the client.
 
@@ -425,7 +431,9 @@ class TrackerClient(SwarmCalls, OtherCalls):
             match: Take only names that contain this text, ignoring case. With the wildcards ``*``,
                 ``?`` or ``[...]`` it must match the whole name, and ``*`` also matches ``/``. None
                 and ``""`` take all names.
-            level: How fresh the answer must be: ``"linearizable"``, ``"session"`` or ``"local"``.
+            level: How fresh the answer must be. ``"linearizable"`` includes every acknowledged
+                write, ``"session"`` all that this client has seen, and ``"local"`` whatever one
+                tracker has.
             deadline_s: The time for each page of the answer. None uses the default of the client.
 
         Returns:
@@ -462,6 +470,9 @@ class TrackerClient(SwarmCalls, OtherCalls):
 
         Raises:
             NotFound: The name or version does not exist.
+            Contended: Other writers of the name were ahead until the deadline. Nothing changed, and
+                a repeat may succeed. It is also an ``Unavailable``, an ``Outdated`` and a
+                ``Conflict``, so catch it before ``Conflict``.
             BadRequest: An argument is invalid.
             Unavailable: No tracker answered, or the cluster has no leader.
             OutcomeUnknown: The reply was lost, so the change may have happened.
@@ -490,8 +501,8 @@ class TrackerClient(SwarmCalls, OtherCalls):
             prefix: Take only names that start with this text. ``NAME@TAG``, ``NAME@vN`` and a
                 record take only the changes of that tag or version.
             place: Continue from the ``place`` of an earlier watch, or the ``next`` of a change.
-            from_index: The log index to start from. None starts now. The ``index`` of a listing
-                plus 1 gives all changes after that listing.
+            from_index: The log index to start from. None starts now. To get all changes after a
+                listing, pass the ``index`` of its :class:`Page` plus 1.
             from_position: The position within that index.
             idle_s: End after this time without a change. None never ends.
             deadline_s: Fail when no tracker has answered for this time. With None, the watch

@@ -189,8 +189,10 @@ class Cluster:
                 seconds.
             secure: Whether the cluster has an identity, so that only this user and invited users
                 can connect. None gives a new cluster one, and leaves an existing cluster as it is.
-                False lets every user of this machine do everything.
-            trust: Whose signatures the operator and joining hosts accept. ``"pinned"`` accepts the
+                False lets every user of this machine do everything, as ``up --insecure`` does.
+                Unlike ``insecure`` of a :class:`TrackerNode`, it never opens the cluster to other
+                machines, so it excludes ``listen``.
+            trust: Whose signatures this user and invited users accept. ``"pinned"`` accepts the
                 first signer of each name, and ``"cluster"`` accepts every publisher. None means
                 ``"pinned"`` for a new cluster, and leaves an existing cluster as it is.
             listen: Serve clients on other machines too, at this address or name of this machine.

@@ -61,32 +61,41 @@ class TrackerNode:
     reads no environment variable, and does not become the default cluster of this machine. Pass it
     as ``trackers`` to a :class:`TrackerClient` or a ``Peer``, which then act with its identity.
 
-    The tracker logs through :mod:`logging`. It leaves the program's signals, collector, limits and
-    event loop alone, and never exits the process. A forked child keeps neither its ports nor its
-    lock, and cannot stop it. ``docs/embedding.md`` is the guide.
+    The tracker logs through :mod:`logging`. It leaves the program's signals, garbage collector,
+    resource limits and event loop alone, and never exits the process. A forked child keeps neither
+    the tracker's ports nor its lock, and cannot stop it. ``docs/embedding.md`` is the guide.
 
     Args:
         node: The tracker's id. It stays the same when the address changes.
         data_dir: The directory for its data. A tracker that is already there starts again.
         listen: The address for clients, as ``host:port``. Beyond loopback, a new cluster gets an
-            identity.
-        members: The founders of the cluster, including this one. It maps each id to the address
-            for the other trackers, not to that for clients. Once the cluster is founded, the list
-            only gives addresses; ``add_node`` and ``remove_node`` of a client change the voters.
-            Without ``members`` and ``join``, this tracker founds a cluster alone.
+            identity: certificates, without which nobody can connect.
+        members: The trackers that found the cluster together, including this one. It maps each id
+            to the address at which the other trackers reach it, which is not its ``listen``
+            address. Once the cluster is founded, the list only gives addresses; use ``add_node``
+            and ``remove_node`` of a client to change the members. Without ``members`` and ``join``,
+            this tracker founds a cluster alone.
         secret: The cluster's secret from :func:`new_secret`, or the ``Path`` of a file that has it.
-            The cluster gets an identity, and is founded once all ``members`` have met with empty
-            directories. Later, an empty directory waits for ``add_node`` or ``replace_node``.
-        join: Instead of ``secret``, a join token from :meth:`invite` or ``p2p-cluster invite --as
-            tracker``. Only the first start uses it up, so pass it at every start. For a cluster
-            without identity, give the addresses of its trackers, and call ``add_node`` of a client.
+            Give all trackers the same one. The cluster gets an identity, and is founded once all
+            ``members`` have met with empty directories. A tracker that starts with an empty
+            directory after that waits until a client calls ``add_node`` or ``replace_node`` for it.
+        join: A join token from :meth:`invite` or ``p2p-cluster invite --as tracker``, to join a
+            running cluster without its ``secret``. The first start exchanges the token for a
+            certificate. Later starts use that certificate, so you can keep passing the token, even
+            after it has expired. For a cluster without identity, give the addresses of its trackers
+            instead, and call ``add_node`` of a client.
         raft_listen: The address for the other trackers. None means its own address in ``members``,
             or the port after that of ``listen``.
         advertise: The address for clients that is announced to others. None means ``listen``.
-        secure: Give a new cluster an identity even on loopback.
-        insecure: Allow listening beyond loopback without an identity. Nobody is authenticated.
-        trust: Whose signatures the hosts of a new cluster accept: ``"pinned"`` or ``"cluster"``.
-            None means ``"cluster"`` with a new secret, and ``"pinned"`` without one.
+        secure: Give a new cluster an identity even on loopback, where it has none by default. Only
+            clients with a certificate can then connect. False does not turn an identity off.
+        insecure: Let a tracker without an identity listen beyond loopback, where a new cluster gets
+            one by default. Anybody who reaches it can then change everything. It is not the
+            opposite of ``secure``: each changes the default for one kind of address, neither
+            removes an existing identity, and you cannot pass both.
+        trust: Whose signatures the peers of a new cluster accept. ``"pinned"`` accepts the first
+            signer of each name, and ``"cluster"`` accepts every publisher. None means ``"cluster"``
+            with a new secret, and ``"pinned"`` without one.
         cluster: The name of the cluster. None means the name in ``data_dir``, or ``"p2p"``.
         http: The address for health checks, metrics and the live page, or ``"off"``. None means
             loopback, with the port of ``listen`` plus 80, or another one if that is in use.
@@ -378,7 +387,10 @@ class TrackerNode:
         uses: int = 1,
         valid_s: Duration = "15m",
     ) -> str:
-        """Create a join token, as ``p2p-cluster invite`` does. Under asyncio, call it in a thread.
+        """Create a join token. A client does that with ``join_line``, not with its ``invite``.
+
+        With the token, another user, machine or tracker gets an identity of this cluster. The
+        command is ``p2p-cluster invite``. Under asyncio, call this in a thread.
 
         Args:
             role: ``"tracker"`` for the ``join`` of another tracker. ``"reader"``, ``"publisher"``

@@ -370,6 +370,8 @@ def _hint(annotation: object, module: str) -> object:
 def checked(function: _Function, forwards_to: type | None = None) -> _Function:
     """Check and convert the arguments of each call. ``forwards_to``: the class that gets the
     ``**keywords`` of the function."""
+    if _is_checked(function):
+        return function
     forms, code = _Forms(function, forwards_to), inspect.unwrap(function).__code__
     names = code.co_varnames[: code.co_argcount]
     first = 1 if names[:1] in (("self",), ("cls",)) else 0
@@ -400,6 +402,29 @@ def checked(function: _Function, forwards_to: type | None = None) -> _Function:
     return cast(_Function, call)
 
 
+def checked_with_hint(hint: str) -> Callable[[_Function], _Function]:
+    """Return a decorator like :func:`checked`, for a method that users mistake for another. It adds
+    the sentence ``hint`` to the error about a wrong, missing or unknown argument."""
+
+    def decorate(function: _Function) -> _Function:
+        inner = checked(function)
+
+        @functools.wraps(function)
+        def call(*arguments: Any, **named: Any) -> Any:
+            try:
+                inspect.signature(function).bind(*arguments, **named)
+            except TypeError as error:
+                raise TypeError(f"{function.__name__}(): {error}. {hint}") from None
+            try:
+                return inner(*arguments, **named)
+            except BadArgument as error:
+                raise BadArgument(f"{error}. {hint}") from None
+
+        return cast(_Function, call)
+
+    return decorate
+
+
 def checked_methods(cls: _Class) -> _Class:
     """Apply :func:`checked` to the constructor and to the public methods, also inherited ones."""
     members = {name: one for base in reversed(cls.__mro__) for name, one in vars(base).items()}
@@ -413,8 +438,8 @@ def checked_methods(cls: _Class) -> _Class:
     return cls
 
 
-def _is_checked(function: FunctionType) -> bool:
-    return function.__globals__ is globals()
+def _is_checked(function: object) -> bool:
+    return getattr(function, "__globals__", None) is globals()
 
 
 @functools.cache

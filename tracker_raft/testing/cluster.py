@@ -113,7 +113,7 @@ class ChaosCluster(Cluster):
             secure: Whether the cluster has an identity, so that only this user and invited users
                 can connect. None gives a new cluster one, and leaves an existing cluster as it is.
                 False lets every user of this machine do everything.
-            agents: How many agents to start beside the trackers.
+            agents: For tests of a fleet: how many agents to start beside the trackers.
             **settings: ``election_timeout_s``, ``deadline_s``, ``log_level`` and ``log_format``, as
                 for :meth:`Cluster.up <tracker_raft.Cluster.up>`.
 

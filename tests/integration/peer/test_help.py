@@ -121,6 +121,32 @@ def test_help_leaves_out_internal_members_and_mocks_have_them(cls, shown, hidden
     assert hasattr(mock.Mock(spec=cls), hidden)
 
 
+def test_the_first_lines_tell_invite_from_join_line():
+    for method, other in [
+        (TrackerClient.invite, "join_line"),
+        (TrackerClient.join_line, "TrackerNode.invite"),
+        (tracker_raft.TrackerNode.invite, "join_line"),
+    ]:
+        assert other in method.__doc__.splitlines()[0]
+    assert '"tracker"' in TrackerClient.join_line.__doc__
+
+
+@pytest.mark.parametrize(
+    ("given", "named", "error"),
+    [
+        ((), {}, TypeError),
+        (("publisher",), {}, TypeError),
+        (("tracker",), {"uses": 2}, TypeError),
+        ((), {"role": "reader"}, TypeError),
+        (("publisher", "ann", 2), {}, tracker_raft.BadArgument),
+    ],
+)
+def test_a_client_that_invites_a_role_is_sent_to_join_line(given, named, error):
+    hint = r"call client\.join_line\(role\)$"
+    with TrackerClient([str(HERE)], identity="none") as client, pytest.raises(error, match=hint):
+        client.invite(*given, **named)
+
+
 def test_the_types_of_agents_are_exported_but_not_listed():
     assert tracker_raft.Assignment.__name__ in {*tracker_raft.__all__} - {*dir(tracker_raft)}
 

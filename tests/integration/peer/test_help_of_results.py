@@ -91,7 +91,7 @@ def test_real_results_become_json(tmp_path):
             "progress": seen[-1],
             "publishers": client.sign_publishers("models"),
             "reply": client.call(Lookup("models/a")),
-            "report": cluster.status()["n1"],
+            "report": cluster.reports()[0],
             "layout": cluster.layout,
         }
     data = json.loads(json.dumps({name: one.to_dict() for name, one in results.items()}))

@@ -1,4 +1,4 @@
-"""The client's calls that decide who may connect: join lines, certificates and revoked keys."""
+"""The client's calls that decide who may connect: join tokens, certificates and revoked keys."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from tracker_raft.support.arguments import (
 
 KEYS_PAGE = 500
 JOIN_LINE_S = 900.0
-"""How long a join line is valid by default."""
+"""How long a join token is valid by default."""
 
 
 class AccessCalls:
@@ -48,10 +48,15 @@ class AccessCalls:
         trust: SignerTrust | str | None = None,
         deadline_s: Duration | None = None,
     ) -> str:
-        """Create a join token, with which another user or host gets an identity.
+        """Create a join token, as ``TrackerNode.invite`` does. The client's ``invite`` makes none.
+
+        With the token, another user, machine or tracker gets an identity of this cluster. The
+        command is ``p2p-cluster invite``.
 
         Args:
-            role: ``"reader"``, ``"publisher"`` or ``"operator"``.
+            role: ``"reader"``, ``"publisher"`` or ``"operator"``, for :func:`join` and
+                ``p2p-cluster join``. Or ``"tracker"``, for the ``join`` of a new
+                :class:`TrackerNode` and for ``p2p-cluster node --join``.
             name: The name in their certificates. If it is empty, they choose one.
             uses: How many can join with the token.
             valid_s: The token expires after this time.

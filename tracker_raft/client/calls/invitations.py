@@ -12,9 +12,7 @@ from tracker_raft.client.transport.requester import Requester
 from tracker_raft.config import Address, ClientConfig
 from tracker_raft.errors import P2PError
 from tracker_raft.protocol import commands
-from tracker_raft.support.arguments import (
-    Duration,
-)
+from tracker_raft.support.arguments import Duration, checked_with_hint
 
 ASK_S = 1.0
 """Time for one tracker to accept an invitation."""
@@ -25,6 +23,10 @@ OUTAGE_S = 20.0
 """The time for finding another tracker."""
 INVITATIONS_MAX = 64
 """The most invitations that are read from one reply."""
+_NO_TOKEN = (
+    "TrackerClient.invite only asks peers to connect. To create a join token, as "
+    "TrackerNode.invite does, call client.join_line(role)"
+)
 
 
 class Invitation(NamedTuple):
@@ -77,6 +79,7 @@ class InvitingCalls:
     _requester: Requester
     _deadline: Callable[[Duration | None], Deadline]
 
+    @checked_with_hint(_NO_TOKEN)
     def invite(
         self,
         peers: Sequence[str],
@@ -85,7 +88,11 @@ class InvitingCalls:
         *,
         deadline_s: Duration | None = None,
     ) -> tuple[str, ...]:
-        """Ask up to 32 ``peers`` to connect to ``address`` and to present ``token``, 16 bytes.
+        """Ask peers to connect to this peer. For a join token, call :meth:`join_line` instead.
+
+        A peer calls this when it cannot reach others. It asks up to 32 ``peers`` to connect to
+        ``address`` and to present ``token``, 16 bytes. The call is unrelated to
+        ``TrackerNode.invite`` and ``p2p-cluster invite``.
 
         Returns the peers that were waiting for invitations. Trackers replace the host of
         ``address`` by the one this request comes from. Raises the error of the last tracker if none

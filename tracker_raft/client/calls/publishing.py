@@ -76,7 +76,8 @@ class PublishingCalls:
     ) -> Published:
         """Record a content id under a name. Repeating the call changes nothing.
 
-        The call moves no data. Most programs use ``peer.push`` or ``peer.share`` instead.
+        The call moves no data. Most programs use ``peer.share`` instead, or ``peer.push`` in a
+        fleet.
 
         Args:
             name: The name, without a tag or version.
@@ -98,6 +99,11 @@ class PublishingCalls:
 
         Raises:
             Conflict: The name has another content id or other metadata, and ``replace`` is not set.
+            Outdated: Another writer changed the name after this client had signed the change. The
+                client signs again by itself, so you get this ``Conflict`` only as ``Contended``.
+            Contended: Other writers of the name were ahead until the deadline. Nothing changed, and
+                a repeat may succeed. It is also an ``Unavailable``, an ``Outdated`` and a
+                ``Conflict``, so catch it before ``Conflict``.
             Unsupported: There is metadata, and the cluster is below version 7.
             LimitReached: The tracker is full.
             BadRequest: An argument is invalid.

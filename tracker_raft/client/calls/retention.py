@@ -46,7 +46,9 @@ class RetentionCalls:
 
         Args:
             name: The name, or any reference or record of it.
-            level: How fresh the answer must be: ``"linearizable"``, ``"session"`` or ``"local"``.
+            level: How fresh the answer must be. ``"linearizable"`` includes every acknowledged
+                write, ``"session"`` all that this client has seen, and ``"local"`` whatever one
+                tracker has.
             deadline_s: The time for the whole call with its retries, such as ``"30s"``. None uses
                 the default of the client.
 
@@ -101,6 +103,11 @@ class RetentionCalls:
         Raises:
             NotFound: The name or version does not exist.
             Conflict: The tag is not at ``expected``.
+            Outdated: Another writer changed the name after this client had signed the change. The
+                client signs again by itself, so you get this ``Conflict`` only as ``Contended``.
+            Contended: Other writers of the name were ahead until the deadline. Nothing changed, and
+                a repeat may succeed. It is also an ``Unavailable``, an ``Outdated`` and a
+                ``Conflict``, so catch it before ``Conflict``.
             LimitReached: The name has too many tags.
             BadRequest: An argument is invalid.
             Unavailable: No tracker answered, or the cluster has no leader.

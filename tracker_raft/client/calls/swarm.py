@@ -132,7 +132,8 @@ class SwarmCalls:
     ) -> PeerPage:
         """List the peers that serve a version, complete ones first.
 
-        With a certificate, this also gets a ticket for the content when one is due.
+        In a cluster with an identity, the call also gets or renews this client's ticket, which
+        peers ask for before they send the content.
 
         Args:
             content: ``NAME``, ``NAME@TAG``, ``NAME@vN``, a record or a content id. An unknown id

@@ -442,8 +442,8 @@ def removal(node: str, source: str) -> str:
     """Return the message with which a removed node stops. ``source`` names the evidence of its
     removal."""
     return (
-        f"node {node!r} was removed from the cluster (says {source}). Its directory is of no use "
-        f"to it any more: to come back it needs an empty one, and --join with a new join token. "
-        f"With the cluster's secret, or without an identity, it needs no token, but 'add-node', or "
-        f"'replace-node' if its id is a member again"
+        f"node {node!r} was removed from the cluster (says {source}). To bring it back, start it "
+        f"in an empty directory, and give --join a new join token. With the cluster's secret, or "
+        f"without an identity, it needs no token: start it in an empty directory, and use "
+        f"'add-node', or 'replace-node' if its id is a member again"
     )
