@@ -412,13 +412,15 @@ def checked_with_hint(hint: str) -> Callable[[_Function], _Function]:
         @functools.wraps(function)
         def call(*arguments: Any, **named: Any) -> Any:
             try:
-                inspect.signature(function).bind(*arguments, **named)
-            except TypeError as error:
-                raise TypeError(f"{function.__name__}(): {error}. {hint}") from None
-            try:
                 return inner(*arguments, **named)
             except BadArgument as error:
                 raise BadArgument(f"{error}. {hint}") from None
+            except TypeError as error:
+                try:
+                    inspect.signature(function).bind(*arguments, **named)
+                except TypeError:
+                    raise TypeError(f"{error}. {hint}") from None
+                raise  # the arguments were right
 
         return cast(_Function, call)
 

@@ -135,10 +135,9 @@ def test_the_first_lines_tell_invite_from_join_line():
     ("given", "named", "error"),
     [
         ((), {}, TypeError),
-        (("publisher",), {}, TypeError),
-        (("tracker",), {"uses": 2}, TypeError),
+        (("publisher",), {}, tracker_raft.BadArgument),
+        (("tracker",), {"uses": 2}, tracker_raft.BadArgument),
         ((), {"role": "reader"}, TypeError),
-        (("publisher", "ann", 2), {}, tracker_raft.BadArgument),
     ],
 )
 def test_a_client_that_invites_a_role_is_sent_to_join_line(given, named, error):

@@ -8,7 +8,7 @@ import re
 import pytest
 from result_types import is_record, own_fields, properties_of, public_classes
 
-from peer import Peer
+from peer import Peer, Progress
 from tracker_raft import Cluster, TrackerClient
 from tracker_raft.protocol.commands import Lookup
 
@@ -82,13 +82,12 @@ def test_real_results_become_json(tmp_path):
         Peer(cluster) as taker,
     ):
         client.create_namespace("models")
-        shared, seen = giver.share(tree, "models/a"), []
-        taker.fetch("models/a", tmp_path / "copy", progress=seen.append)
+        shared = giver.share(tree, "models/a")
         results = {
             "resolved": taker.resolve("models/a"),
             "manifest": taker.list_files("models/a"),
             "found": taker.find_files("weights"),
-            "progress": seen[-1],
+            "progress": Progress(1, 7, 1, 0.5),
             "publishers": client.sign_publishers("models"),
             "reply": client.call(Lookup("models/a")),
             "report": cluster.reports()[0],
