@@ -86,7 +86,7 @@ def test_real_results_become_json(tmp_path):
         results = {
             "resolved": taker.resolve("models/a"),
             "manifest": taker.list_files("models/a"),
-            "found": taker.find_files("weights"),
+            "found": taker.find_files(match="weights"),
             "progress": Progress(1, 7, 1, 0.5),
             "publishers": client.sign_publishers("models"),
             "reply": client.call(Lookup("models/a")),
