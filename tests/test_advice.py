@@ -119,7 +119,8 @@ def test_the_commands_in_messages_and_help_texts_parse(package: str) -> None:
 
 def test_the_commands_in_the_runbooks_parse() -> None:
     """Broken: an operator pastes a step, and gets a usage error."""
-    found = in_text((ROOT / "docs/runbooks.md").read_text(encoding="utf-8"))
+    pages = (ROOT / "docs" / page for page in ("runbooks.md", "fleet/monitoring.md"))
+    found = [line for page in pages for line in in_text(page.read_text(encoding="utf-8"))]
     assert len(found) > 10, "the search misses commands"
     whole = (f"p2p-cluster {line.removeprefix('p2p-cluster ')}" for line in found)
     assert {line: fault for line in whole if (fault := fault_of(line, may_name=False))} == {}

@@ -1,4 +1,5 @@
-# Three trackers, two agents and a publisher on one machine, to try them. docs/deploy.md explains it.
+# Three trackers, two agents and a publisher on one machine, to try them.
+# docs/fleet/deploy.md explains it.
 name: p2p-cluster
 
 x-tracker: &tracker

@@ -1,5 +1,6 @@
 # Alerts for a tracker cluster, scraped as job "p2p-tracker" (docs/metrics.md). Each has a section in
-# docs/runbooks.md. `severity: critical` means that something does not work now.
+# docs/runbooks.md, or for agents and rollouts in docs/fleet/monitoring.md.
+# `severity: critical` means that something does not work now.
 groups:
   - name: p2p-tracker
     rules:

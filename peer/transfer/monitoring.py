@@ -1,6 +1,7 @@
 """Serves the metrics and the health of a long-running peer on its ``--http`` port.
 
-``docs/metrics.md`` has the table of :data:`METRICS`, which a test compares.
+``docs/metrics.md`` has the table of :data:`METRICS`, and ``docs/fleet/monitoring.md`` the rows for
+mirrors. A test compares both.
 """
 
 from __future__ import annotations

@@ -8,11 +8,18 @@ from click.testing import CliRunner
 
 from peer.cli.group import main
 
-RUNBOOKS = Path(__file__).parents[2] / "docs/runbooks.md"
+DOCS = Path(__file__).parents[2] / "docs"
+RUNBOOKS = ("runbooks.md", "fleet/monitoring.md")
+
+
+def runbooks(page):
+    """The text for each alert that has a section in docs/``page``."""
+    text = (DOCS / page).read_text(encoding="utf-8")
+    return dict(re.findall(r"^#+ (P2P\w+)\n(.*?)(?=^#|\Z)", text, re.MULTILINE | re.DOTALL))
 
 
 def runbook(alert):
-    return RUNBOOKS.read_text(encoding="utf-8").split(f"\n## {alert}\n")[1].partition("\n## ")[0]
+    return {name: text for page in RUNBOOKS for name, text in runbooks(page).items()}[alert]
 
 
 def advised(text, part, **blanks):

@@ -67,7 +67,7 @@ def own_machine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Pat
 
 @pytest.fixture(scope="session")
 def installed(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """The files of a machine that was installed as docs/fleet/setup.md says, to copy.
+    """The files of a machine that was installed as docs/trackers.md says, to copy.
 
     Processes that run tests side by side share one: the first of them installs it.
     """
@@ -83,8 +83,7 @@ def installed(tmp_path_factory: pytest.TempPathFactory) -> Path:
                 machine = machines["all"]
                 machine.run(EMPTY)
                 install_stand_in(machine)
-                steps = sections("fleet/setup.md")["Install"]
-                PageReader(machines).follow([step for step in steps if step.prompt == "all"])
+                PageReader(machines).follow(sections("trackers.md")["Install"])
             machine.files.rename(files)
     return files
 

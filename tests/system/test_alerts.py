@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 import yaml
+from advice import runbook, runbooks
 
 from peer.transfer.monitoring import METRICS as PEER_METRICS
 from tracker_raft.admin.monitoring.metrics import table
@@ -34,13 +35,21 @@ def test_only_metrics_that_exist_are_used() -> None:
 
 
 def test_every_alert_has_its_runbook() -> None:
-    """Broken: somebody is woken at night and finds nothing about it."""
-    runbooks = (ROOT / "docs" / "runbooks.md").read_text()
-    assert re.findall(r"^## (\w+)$", runbooks, re.MULTILINE) == [*RULES]
+    """Broken: somebody is woken at night and finds nothing about it.
+
+    An alert on a metric of the fleet is on the fleet's page. Released copies of alerts.yml name
+    only docs/runbooks.md, so that page links to it.
+    """
+    metrics = {metric.name for metric in fleet_metrics(None, 0)}
+    of_fleet = [name for name, rule in RULES.items() if metrics & {*re.split(r"\W", rule["expr"])}]
+    assert [*runbooks("fleet/monitoring.md")] == of_fleet
+    assert [*runbooks("runbooks.md")] == [name for name in RULES if name not in of_fleet]
+    page = (ROOT / "docs" / "runbooks.md").read_text(encoding="utf-8")
+    for name in of_fleet:
+        assert f"[{name}](fleet/monitoring.md#{name.lower()})" in page
     for name, rule in RULES.items():
-        section = runbooks.partition(f"\n## {name}\n")[2].partition("\n## ")[0]
         is_critical = rule["labels"]["severity"] == "critical"
-        assert ("**Critical.**" in section) is is_critical, name
+        assert ("**Critical.**" in runbook(name)) is is_critical, name
 
 
 def test_every_alert_has_a_test_in_which_it_fires() -> None:

@@ -138,7 +138,7 @@ def test_only_one_process_takes_backups_into_a_directory(tmp_path: Path) -> None
 def test_the_command_runs_until_it_is_stopped(
     p2p: Command, cluster: Cluster, tmp_path: Path
 ) -> None:
-    """Broken: the service of docs/deploy.md takes no backups, or fails when it is stopped."""
+    """Broken: the service of docs/trackers.md takes no backups, or fails when it is stopped."""
     arguments = ("backup", tmp_path / "b", "--every", "1d", "--data-dir", cluster.data_dir)
     for said in (": cluster ", " has a recent backup; the next one in 23h"):
         process = subprocess.Popen(

@@ -1,4 +1,4 @@
-"""The units in deploy/systemd, and what docs/fleet/setup.md says to do with them."""
+"""The units in deploy/systemd, and what docs/trackers.md says to do with them."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ from tracker_raft.identity.join_line import JoinLine
 
 ROOT = Path(__file__).parents[2]
 UNITS = sorted((ROOT / "deploy" / "systemd").iterdir())
-PAGE = (ROOT / "docs/fleet/setup.md").read_text(encoding="utf-8")
+PAGE = (ROOT / "docs/trackers.md").read_text(encoding="utf-8")
 EXPOSURE_MAX = 2.0
 """Of 10; ``systemd-analyze security`` calls less than 4 ok."""
 SERVER, SERVER_EXPOSURE_MAX = "p2p-python-server.service", 2.5

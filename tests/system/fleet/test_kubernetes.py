@@ -66,9 +66,7 @@ def invite_all(kubelet: Kubelet, operator: Machine) -> None:
 def require_scraped(machine: Machine, line: str) -> None:
     """Run Prometheus with the settings of docs/metrics.md, and DNS names as its targets."""
     text = (ROOT / "docs" / "metrics.md").read_text(encoding="utf-8")
-    (config,) = map(
-        yaml.safe_load, re.findall(r"```yaml\n(scrape_configs:.+?)```", text, re.DOTALL)
-    )
+    config = yaml.safe_load("".join(re.findall(r"```yaml\n(.+?)```", text, re.DOTALL)))
     trackers, agents = config["scrape_configs"]
     trackers["static_configs"] = [{"targets": [f"{name}:7080" for name in TRACKERS]}]
     agents["static_configs"] = [{"targets": [f"{AGENT}:7180"]}]

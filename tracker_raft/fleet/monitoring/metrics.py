@@ -1,4 +1,7 @@
-"""The metrics of agents, placements and rollouts in a tracker's ``/metrics``."""
+"""The metrics of agents, placements and rollouts in a tracker's ``/metrics``.
+
+``docs/fleet/monitoring.md`` has the same table, which a test compares.
+"""
 
 from __future__ import annotations
 

@@ -43,7 +43,7 @@ class Metric(Generic[State]):
 
 
 def documented(metrics: Iterable[Metric[State]]) -> str:
-    """Return the Markdown table of ``metrics`` for ``docs/metrics.md``."""
+    """Return the Markdown table of ``metrics`` for the manual."""
     rows = ["| metric | meaning |", "|---|---|"]
     for one in metrics:
         label = f"{{{one.label}}}" if one.label else ""

@@ -55,9 +55,16 @@ def test_bytes_are_counted_on_both_sides(tmp_path: Path) -> None:
         assert http_client.get(str(taker.http), "/stats")[0] == 404
 
 
-def test_the_table_is_that_of_the_page() -> None:
-    """Broken: the page names a metric that there is not, or misses one."""
-    assert documented(METRICS) in (ROOT / "docs" / "metrics.md").read_text(encoding="utf-8")
+@pytest.mark.parametrize(
+    ("page", "of_mirrors"), [("metrics.md", False), ("fleet/monitoring.md", True)]
+)
+def test_the_table_is_that_of_the_page(page: str, of_mirrors: bool) -> None:
+    """Broken: the page names a metric that there is not, or misses one.
+
+    Only agents have mirrors, so those metrics are on the fleet's page.
+    """
+    metrics = [one for one in METRICS if one.name.startswith("p2p_peer_mirror_") is of_mirrors]
+    assert metrics and documented(metrics) in (ROOT / "docs" / page).read_text(encoding="utf-8")
 
 
 def test_an_address_that_cannot_be_used(tmp_path: Path) -> None:

@@ -3,21 +3,28 @@
 from __future__ import annotations
 
 from pathlib import Path
+from typing import Any
+
+import pytest
 
 from tracker_raft.admin.monitoring.metrics import table
 from tracker_raft.fleet.monitoring.metrics import fleet_metrics
-from tracker_raft.support.http.metrics import MetricKind, documented
+from tracker_raft.support.http.metrics import Metric, MetricKind, documented
 
 ROOT = Path(__file__).resolve().parents[5]
 METRICS = table(fleet_metrics(None, 0))
 
 
-def test_the_page_has_the_same_table() -> None:
+@pytest.mark.parametrize(
+    ("page", "metrics"),
+    [("metrics.md", table(())), ("fleet/monitoring.md", fleet_metrics(None, 0))],
+)
+def test_the_page_has_the_same_table(page: str, metrics: tuple[Metric[Any], ...]) -> None:
     """Broken: an operator makes an alert of a metric that there is not, or misses one.
 
-    ``documented(METRICS)`` makes the table.
+    ``documented(metrics)`` makes the table.
     """
-    assert documented(METRICS) in (ROOT / "docs" / "metrics.md").read_text(encoding="utf-8")
+    assert documented(metrics) in (ROOT / "docs" / page).read_text(encoding="utf-8")
 
 
 def test_names_follow_the_conventions() -> None:
