@@ -24,7 +24,7 @@ from peer.origins.files import OriginFile
 from peer.origins.sameness import common_evidence, own_evidence, without_hints
 from tracker_raft.config import MIB
 from tracker_raft.errors import BadRequest, TooLarge
-from tracker_raft.origins.protocol.operations import PARTS_MAX
+from tracker_raft.origins.protocol.operations import PARTS_MAX, PIECES_MAX
 from tracker_raft.support.structs import dataclass
 
 PART_BYTES_MIN: Final = 4 * MIB
@@ -55,15 +55,21 @@ def draft_of(files: Sequence[OriginFile]) -> Manifest:
     return Manifest(kind, piece_bytes, tuple(entries))
 
 
-def check_size(
-    files: Sequence[OriginFile], pieces_max: int = LIMITS.manifest_bytes_max // HASH_BYTES
-) -> None:
-    """Raise :class:`TooLarge` for stated sizes beyond the limit, before they cost any memory."""
+def check_size(files: Sequence[OriginFile], *, for_readers: bool = False) -> None:
+    """Raise :class:`TooLarge` for stated sizes that no manifest holds, before they cost any memory.
+    With ``for_readers``, the trackers must also be able to hold the hashes."""
     piece_bytes, sizes = _piece_bytes(files), [abs(one.size) for one in files]
-    if (pieces := sum(-(-size // piece_bytes) for size in sizes)) > pieces_max:
+    pieces = sum(-(-size // piece_bytes) for size in sizes)
+    stated = f"the origin states {sum(sizes)} bytes in {pieces} pieces"
+    if pieces > (pieces_max := LIMITS.manifest_bytes_max // HASH_BYTES):
         raise TooLarge(
-            f"the origin states {sum(sizes)} bytes in {pieces} pieces, limit {pieces_max}; "
+            f"{stated}, limit {pieces_max}; "
             f"nothing was read. Check its server, or publish fewer files under one name"
+        )
+    if for_readers and pieces > PIECES_MAX:
+        raise TooLarge(
+            f"{stated}, and hosts can read only {PIECES_MAX} for a name without a version; "
+            f"nothing was read. Publish it again with --tag, so that publish reads it"
         )
 
 

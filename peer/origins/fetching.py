@@ -64,7 +64,6 @@ from peer.transfer.download import time_limits
 from peer.transfer.download.downloader import TICK_S, Download
 from tracker_raft.client import OriginState, PartClaim
 from tracker_raft.errors import LocalError, NotFound, P2PError
-from tracker_raft.origins.protocol.operations import PIECES_MAX
 from tracker_raft.protocol.commands import ContentId
 from tracker_raft.protocol.meta import NO_META
 from tracker_raft.support.structs import dataclass
@@ -366,7 +365,7 @@ class BoundFetch:
                 except Closing:
                     wait(0)  # raises why
                     raise
-                check_size(files, PIECES_MAX)
+                check_size(files, for_readers=True)
                 if is_last:
                     files = without_hints(files)
                     files = from_one_reply(files) if self._has_lost_address else files

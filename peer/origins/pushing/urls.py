@@ -31,7 +31,7 @@ from peer.fleet.pushing.run import Push
 from peer.fleet.pushing.served import is_served
 from peer.fleet.pushing.staged import place_in_order
 from peer.origins.attempts import Files, despite_changes
-from peer.origins.draft import Draft, draft_of, listing_id
+from peer.origins.draft import Draft, check_size, draft_of, listing_id
 from peer.origins.files import (
     IndexPage,
     Interrupted,
@@ -396,7 +396,8 @@ class UrlPublication:
                 url = self._in_time(partial(_pinned, origin))
         elif names_a_folder(url) and not self.sha256:
             listing = partial(_listed_if_possible, url, self.peer.settings.origins)
-            _refuse_index_page(url, self._in_time(listing))
+            _refuse_index_page(url, files := self._in_time(listing))
+            check_size(files, for_readers=True)
         bind = partial(
             client.bind_origin,
             name,
@@ -490,7 +491,7 @@ def _pinned(origin: ArtifactOrigin) -> str:
     """Return the artifact's URL with its digest. A URL that already has a digest needs no access
     from this machine, because the readers check the artifact too."""
     try:
-        origin.describe()
+        check_size(origin.describe(), for_readers=True)
     except (OriginError, Interrupted) as error:
         is_unknown = isinstance(error, OriginRefused) and error.status == 404
         if is_unknown or isinstance(error, BadManifest):

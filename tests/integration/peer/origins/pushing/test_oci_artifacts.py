@@ -15,7 +15,7 @@ from peer.origins import opening, others
 from peer.origins.files import OriginError
 from peer.origins.oci.artifacts import FILEPATH, TITLE
 from peer.origins.pushing.urls import UrlPublication
-from tracker_raft.errors import BadRequest, Conflict
+from tracker_raft.errors import BadRequest, Conflict, NotFound, TooLarge
 from tracker_raft.origins.protocol.operations import check_new_url
 
 REPO = "team/model"
@@ -229,3 +229,13 @@ def test_a_login_that_ends_during_the_download_is_asked_for_again(world, registr
 def test_other_schemes_for_a_registry_are_refused_with_the_cure(scheme):
     with pytest.raises(BadRequest, match="write oci://"):
         check_new_url(f"{scheme}://ghcr.io/org/model:v1")
+
+
+@pytest.mark.parametrize(("tib", "said"), [(9, "limit 2097152"), (5, "again with --tag")])
+def test_an_artifact_that_no_host_could_read_becomes_no_origin(world, registry, tib, said):
+    layer = {**registry.add_blob(REPO, b"x", RAW), "annotations": {FILEPATH: "w"}}
+    registry.add_manifest(REPO, "v1", {"layers": [{**layer, "size": tib << 40}]})
+    with pytest.raises(TooLarge, match=said):
+        publish(world, registry)
+    with pytest.raises(NotFound):
+        world.client.origin(NAME)

@@ -251,3 +251,15 @@ def test_an_absurd_size_is_refused_before_it_costs_memory(world):
     for call in publish, fetched:
         with pytest.raises(TooLarge, match="the origin states"):
             call(world)
+
+
+@pytest.mark.parametrize(
+    ("tib", "said"), [(9, "limit 2097152; nothing"), (5, "only 1048576.*again with --tag")]
+)
+def test_readers_name_the_limit_of_publish_or_the_remedy(world, tib, said):
+    """Broken: ``get`` names another limit than ``publish``, and not the option that lifts it."""
+    headers = {"Content-Range": f"bytes 0-0/{tib << 40}", "ETag": '"1"'}
+    world.server.answer_first = lambda one, _: not one.reply(206, headers)
+    world.client.bind_origin(NAME, world.url)
+    with pytest.raises(TooLarge, match=said):
+        fetched(world)
