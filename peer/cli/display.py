@@ -10,6 +10,7 @@ from contextlib import contextmanager
 from typing import Any
 
 from peer.fleet.agent_socket import events
+from peer.limits import PeerLimits
 from peer.progress import Fetched, Progress
 from tracker_raft.cli.common import emit_json
 from tracker_raft.support.output.escape import shown
@@ -75,11 +76,21 @@ def _lines(what: str) -> Update:
 # -- of a fetch ------------------------------------------------------------------------------------
 
 
-class ProgressDisplay:
-    """Shows progress as a bar, or as JSON lines, while the block runs."""
+def longest_wait_s(timeout_s: float | None, deadline_s: float | None) -> float:
+    """Return how long a fetch with this ``--timeout`` and ``--deadline`` waits for a peer."""
+    wait_s = PeerLimits().stall_timeout_s if timeout_s is None else timeout_s
+    return wait_s if deadline_s is None else min(wait_s, deadline_s)
 
-    def __init__(self, name: str, as_json: bool) -> None:
+
+class ProgressDisplay:
+    """Shows progress as a bar, or as JSON lines, while the block runs. ``wait_s`` is how long the
+    command waits for a peer before it fails."""
+
+    def __init__(self, name: str, as_json: bool, wait_s: float | None = None) -> None:
         self._as_json = as_json
+        self._looking = "looking for peers"
+        if wait_s is not None:
+            self._looking = f"looking for a peer that has it, for up to {wait_s:g} s"
         self._bar = progress(name, quiet=as_json)
         self._shown_s = time.monotonic()
 
@@ -94,7 +105,7 @@ class ProgressDisplay:
     def _text(self, moment: Progress) -> None:
         note = PHASES.get(moment.phase) or f"{size(moment.rate_bytes_s)}/s, {_peers(moment.peers)}"
         if moment.phase == "fetching" and not moment.peers and not moment.rate_bytes_s:
-            note = "reading its origin" if moment.reads_origin else "looking for peers"
+            note = "reading its origin" if moment.reads_origin else self._looking
         self._update(moment.bytes_done, moment.bytes_total, note)
 
     def _json(self, moment: Progress) -> None:

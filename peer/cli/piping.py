@@ -43,7 +43,7 @@ def refuse_options(given: Mapping[str, bool]) -> None:
         )
 
 
-def pipe(peer: Peer, request: FetchRequest) -> None:
+def pipe(peer: Peer, request: FetchRequest, wait_s: float | None = None) -> None:
     """Write the file of ``request`` to standard output. Progress shows only if that is a file,
     because a pager or the text itself needs the terminal."""
     fd = sys.stdout.fileno()
@@ -57,7 +57,7 @@ def pipe(peer: Peer, request: FetchRequest) -> None:
     with (
         StatusFile(downloads_dir(), request.name, STANDARD_OUTPUT) as status,
         naming_timeout(),
-        ProgressDisplay(request.name, False) if is_file else nullcontext() as show,
+        ProgressDisplay(request.name, False, wait_s) if is_file else nullcontext() as show,
     ):
 
         def report(moment: Progress) -> None:

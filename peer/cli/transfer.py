@@ -14,7 +14,7 @@ from peer.cli.checks import (
     check_name_or_id,
     checked,
 )
-from peer.cli.display import ProgressDisplay, print_fetched
+from peer.cli.display import ProgressDisplay, longest_wait_s, print_fetched
 from peer.cli.options import (
     STANDARD_OUTPUT,
     agent_option,
@@ -160,6 +160,7 @@ def get(
 ) -> None:
     _check_patterns("--include", include, seed)
     _check_patterns("--exclude", exclude, seed)
+    wait_s = longest_wait_s(timeout_s, deadline_s)
     if output == STANDARD_OUTPUT:
         from peer.cli import piping  # most fetches write files
 
@@ -175,7 +176,7 @@ def get(
                 offline=peer.is_offline(fresh, offline),
                 moves_on=True,
             )
-            piping.pipe(peer, request)
+            piping.pipe(peer, request, wait_s)
         return
     if seed:
         outputs.serve(as_json=as_json)
@@ -187,7 +188,7 @@ def get(
         StatusFile(downloads_dir(), name_or_id, place) as status,
     ):
         try:
-            with naming_timeout(), ProgressDisplay(name_or_id, as_json) as show:
+            with naming_timeout(), ProgressDisplay(name_or_id, as_json, wait_s) as show:
 
                 def report(moment: Progress) -> None:
                     status.update(moment)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import click
 
 from peer.cli.checks import check_name_or_id, checked
-from peer.cli.display import ProgressDisplay
+from peer.cli.display import ProgressDisplay, longest_wait_s
 from peer.cli.options import (
     deadline_option,
     freshness_options,
@@ -59,7 +59,7 @@ def path(
         stopped_by_signals(),
         naming_timeout(),
         Peer(settings=cluster_meant(trackers)) as peer,
-        ProgressDisplay(name_or_id, as_json) as show,
+        ProgressDisplay(name_or_id, as_json, longest_wait_s(timeout_s, deadline_s)) as show,
     ):
         found, resolved = peer.locate(
             name_or_id,

@@ -20,6 +20,7 @@ from waiting import LIMIT_S
 
 from peer import Peer, Progress, assembly
 from peer.cli import display, group, names
+from peer.transfer.download.downloader import NoSource
 from tracker_raft.protocol.commands import Level
 
 TRACKERS = ["--trackers", "127.0.0.1:1"]
@@ -327,3 +328,19 @@ def test_a_wait_says_what_for(monkeypatch: pytest.MonkeyPatch) -> None:
         "1.0 kB/s, 0 peers",
         "reading its origin",
     ]
+
+
+@pytest.mark.parametrize(
+    ("options", "seconds"), [((), 30), (("--timeout", "2m"), 120), (("--deadline", "9"), 9)]
+)
+def test_get_says_how_long_it_waits_for_a_peer(run, monkeypatch, options, seconds):
+    """Broken: a user cannot tell whether ``get`` of a version without a copy ever ends."""
+
+    def fetch(self, *names, progress, **terms):
+        progress(Progress(0, 0, 0, 0.0))
+        raise NoSource("nobody has it")
+
+    monkeypatch.setattr(display, "LINE_INTERVAL_S", 0)
+    monkeypatch.setattr(Peer, "fetch", fetch)
+    said = run("get", "models/a", *options).stderr
+    assert f"looking for a peer that has it, for up to {seconds} s\n" in said

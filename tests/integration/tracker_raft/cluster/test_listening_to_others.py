@@ -83,3 +83,9 @@ def test_join_does_what_the_command_does(tmp_path, monkeypatch):
         assert tracker_raft.join(others_line, replace=True).principal.role == "reader"
         with pytest.raises(Forbidden):
             tracker_raft.join(line, replace=True)  # it is used up
+
+
+def test_an_ended_share_is_named_before_nat():
+    """Broken: the user of a killed share is sent to look for a firewall."""
+    advice = nat.for_unreached_peers()
+    assert 0 <= advice.find("has ended") < advice.index("NAT or a firewall")
