@@ -151,9 +151,10 @@ class Monitor:
         loop = asyncio.get_running_loop()
         happened = False
         while True:
+            self.source.note_actions()
+            self._fleet.note_events()
             view = self.source.view()
             happened |= self.source.events.look(view, round(time.time() * 1000))
-            self._fleet.note_events()
             self.reports.keep(set(view.members))
             is_watched = self.measured.is_watched()
             if not self.source.is_electing():

@@ -7,6 +7,7 @@ import shutil
 from collections.abc import Callable
 from dataclasses import field
 from pathlib import Path
+from typing import Any
 
 from tracker_raft.admin.monitoring.events import ClusterEvents, ClusterView
 from tracker_raft.admin.monitoring.health import missing_links
@@ -42,6 +43,7 @@ class DiskFacts:
             return cls(free_bytes)
 
 
+ACTIONS_SHOWN = 20
 ELECTION_S = 0.5
 """The longest time that monitoring pauses for an election. A longer time without a leader is an
 outage, and has to be shown."""
@@ -67,6 +69,10 @@ class TrackerParts:
     _leader: tuple[str | None, float] = None, 0.0
     """The leader that was last seen, and the time since when."""
     events: ClusterEvents = field(init=False)
+    _applied: int = 0
+    _lags_ms: dict[int, int] = field(default_factory=dict)
+    """For each log index of :meth:`actions`, the result of :meth:`lag_ms` when it was first
+    seen."""
 
     def __post_init__(self) -> None:
         self.events = ClusterEvents(self.view())
@@ -81,6 +87,29 @@ class TrackerParts:
 
     def uptime_ms(self) -> int:
         return round((time.monotonic() - self.started_s) * 1000)
+
+    def lag_ms(self) -> int:
+        """Return how far the state machine's time is behind this tracker's clock.
+
+        Logical time alone cannot date an event, because each election loses the time since the last
+        entry. So an event's age is its logical age, plus what the lag has grown since it was seen.
+        """
+        return round(time.monotonic() * 1000) - self.replica.machine.time_ms
+
+    def note_actions(self) -> None:
+        """Date the new rows of the audit trail. Call this as often as :meth:`view`."""
+        if (applied := self.replica.machine.applied) != self._applied:
+            self._applied = applied
+            self.actions()
+
+    def actions(self) -> list[dict[str, Any]]:
+        """Return the last rows of the audit trail, newest first, with their ages in real time."""
+        machine, lag_ms = self.replica.machine, self.lag_ms()
+        rows = machine.newest_actions(ACTIONS_SHOWN, machine.time_ms)
+        self._lags_ms = {row["index"]: self._lags_ms.get(row["index"], lag_ms) for row in rows}
+        for row in rows:
+            row["ago_ms"] += max(lag_ms - self._lags_ms[row["index"]], 0)
+        return rows
 
     def view(self) -> ClusterView:
         """The state of the cluster, for :class:`ClusterEvents`. Called ten times a second."""

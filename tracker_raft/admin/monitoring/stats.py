@@ -95,7 +95,7 @@ class Stats:
         source, replica = self._source, self._source.replica
         status, machine = replica.status(), replica.machine
         elections = status.elections
-        actions = described(machine.newest_actions(CHANGES_SHOWN, replica.time_ms()))
+        actions = described(source.actions())
         self._fleet.merge_pushes(actions)
         return {
             **origin(source),

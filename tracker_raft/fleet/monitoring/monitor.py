@@ -29,7 +29,7 @@ class FleetMonitor:
     """The :class:`~tracker_raft.admin.monitoring.fleet_view.FleetView` of one tracker."""
 
     def __init__(self, source: TrackerParts, measured: Measured, mirrors: MirrorUse) -> None:
-        self._replica = source.replica
+        self._replica, self._lag_ms = source.replica, source.lag_ms
         self._mirrors = mirrors
         self._hosts = PlacedHosts(
             lambda: source.replica.machine, lambda: source.replica.time_ms(), source.is_electing
@@ -38,7 +38,7 @@ class FleetMonitor:
         self._stats = FleetStats(source, measured, self._hosts, self._event_rows)
 
     def note_events(self) -> None:
-        self._events.look(self._replica.machine.placements.rollouts.current.events)
+        self._events.look(self._replica.machine.placements.rollouts.current.events, self._lag_ms())
 
     def look(self) -> None:
         self._hosts.look()
@@ -74,7 +74,7 @@ class FleetMonitor:
     def _event_rows(self, sees: View | None) -> list[Row]:
         """The latest switches and halts."""
         self.note_events()
-        return self._events.rows(self._replica.time_ms(), sees)
+        return self._events.rows(self._replica.machine.time_ms, sees, self._lag_ms())
 
     def _copies(self) -> Row:
         """How many versions were pushed, and the first ones that lack copies."""

@@ -32,26 +32,29 @@ class RolloutEvents:
     """Keeps the newest rollout events of each kind, such as switches and halts."""
 
     def __init__(self) -> None:
-        self._kept = {kind: deque[tuple[int, RolloutEvent]](maxlen=KEPT) for kind in Happened}
-        """The events of each kind with their sequence numbers, the newest first."""
+        self._kept = {kind: deque[tuple[int, RolloutEvent, int]](maxlen=KEPT) for kind in Happened}
+        """The events of each kind with their sequence numbers and lags, the newest first."""
         self._last: RolloutEvent | None = None
         self._count = 0
 
-    def look(self, events: Reversible[RolloutEvent]) -> None:
-        """Keep those of the state machine's ``events`` that are new since the last call."""
+    def look(self, events: Reversible[RolloutEvent], lag_ms: int = 0) -> None:
+        """Keep those of the state machine's ``events`` that are new since the last call.
+        ``lag_ms`` is how far the state machine's time is behind the tracker's clock."""
         new = [*takewhile(lambda one: one is not self._last, reversed(events))]
         for event in reversed(new):
             self._count += 1
-            self._kept[event.what].appendleft((self._count, event))
+            self._kept[event.what].appendleft((self._count, event, lag_ms))
             self._last = event
 
-    def rows(self, now_ms: int, sees: View | None = None) -> list[dict[str, Any]]:
+    def rows(self, now_ms: int, sees: View | None = None, lag_ms: int = 0) -> list[dict[str, Any]]:
         """Return the rollout events for ``/stats``, the newest first, without the names that
-        ``sees`` hides. ``now_ms`` is the logical time."""
-        found = list[tuple[int, RolloutEvent]]()
+        ``sees`` hides. ``now_ms`` is the state machine's time. What its lag has grown since an
+        event was seen adds to that event's age."""
+        found = list[tuple[int, RolloutEvent, int]]()
         for kept in self._kept.values():
             found += islice((one for one in kept if sees is None or sees(one[1].name)), SHOWN)
-        return [_row(event, now_ms) for _, event in sorted(found, reverse=True)]
+        found.sort(reverse=True)
+        return [_row(event, now_ms + max(lag_ms - then_ms, 0)) for _, event, then_ms in found]
 
 
 def _row(event: RolloutEvent, now_ms: int) -> dict[str, Any]:

@@ -132,6 +132,34 @@ def test_a_killed_leader_is_an_event(cluster: Cluster) -> None:
         succeeding(check_next)
 
 
+def test_a_failover_does_not_move_an_earlier_action(cluster: Cluster) -> None:
+    """Broken: the page lists a publication after the leader's death, although it came before,
+    because logical time loses the idle time before an election."""
+    old = cluster.leader()
+    address = next(http for node, http in ports(cluster).items() if node != old)
+
+    def published(name: str) -> tuple[int, int]:
+        """Return the time that the page shows for the publication, and its age."""
+        shown = http_client.stats(address)
+        ages = [one["ago_ms"] for one in shown["actions"] if one["name"] == name]
+        assert ages
+        return shown["time_ms"] - ages[0], ages[0]
+
+    def publish(name: str) -> None:
+        client.publish(name, content=bytes(32), size=1, manifest_bytes=1, piece_bytes=1 << 19)
+        succeeding(lambda: published(name))
+
+    with patient_client(cluster.endpoints) as client:
+        publish("before")
+        wait_until(lambda: published("before")[1] > 3000, "three idle seconds")
+        first_ms, _ = published("before")
+        cluster.kill(old)
+        publish("after")  # often with the same logical time
+        publish("later")
+    assert published("before")[0] < first_ms + 1000
+    assert published("after")[0] > first_ms + 2000
+
+
 def member(shown: dict[str, Any], node: str) -> dict[str, Any]:
     return next(one for one in shown["members"] if one["node"] == node)
 

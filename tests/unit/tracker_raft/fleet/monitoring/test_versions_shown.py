@@ -201,3 +201,10 @@ def test_a_thousand_switches_do_not_displace_a_halt():
     assert (last["text"], last["ago_ms"]) == (f"a halted the rollout of m@stable v2: {WHY}", 4)
     assert len({row["text"] for row in rows}) == len(rows)
     assert kept.rows(5, sees=NAME.__eq__) == [last]
+
+
+def test_an_election_makes_no_rollout_event_younger():
+    """Broken: the page lists a switch after the leader's death, although it came before."""
+    kept, event = RolloutEvents(), RolloutEvent(1000, Happened.HALTED, NAME, 2, "a", WHY)
+    kept.look([event], lag_ms=500)
+    assert [kept.rows(1100, lag_ms=lag)[0]["ago_ms"] for lag in (0, 500, 3500)] == [100, 100, 3100]
