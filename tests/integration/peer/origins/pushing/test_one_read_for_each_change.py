@@ -14,7 +14,7 @@ from waiting import wait_until
 
 from peer.content.pieces import Span
 from peer.fleet.pushing.request import PushRequest
-from peer.origins import last_resort, relay, work
+from peer.origins import draft, last_resort, relay, work
 from peer.origins.address import KeptAddress
 from peer.origins.local import LocalOrigin
 from peer.origins.opening import open_origin
@@ -263,3 +263,12 @@ def test_readers_name_the_limit_of_publish_or_the_remedy(world, tib, said):
     world.client.bind_origin(NAME, world.url)
     with pytest.raises(TooLarge, match=said):
         fetched(world)
+
+
+def test_the_remedy_for_too_many_pieces_works(world):
+    world.patch.setattr(draft, "PIECES_MAX", 1)
+    world.client.bind_origin(NAME, world.url)
+    with pytest.raises(TooLarge, match="--tag"):
+        fetched(world)
+    publish(world)
+    assert fetched(world) == ONE
