@@ -14,6 +14,11 @@ ROW_PX, LABELS_PX, HALF_PX = 36, 480, 190
 OCTAVES = 5
 """The plot reaches from 1/32 to 32."""
 GROUPS = {
+    "Trackers": ("failed-leader", "hanging-disk", "writes", "idle"),
+    "One download": ("large-file", "small-file", "many-files", "capped-flows", "far-seeder"),
+    "CPU time and memory": ("cpu", "lock", "lock-shard", "memory"),
+    "Edits in a shared folder": ("edit", "edit-100000", "edit-large", "edit-update"),
+    "New versions": ("step", "deltas", "data-set"),
     "Fleets": (
         *("swarm", "swarm-16", "swarm-16-slow", "swarm-32"),
         *("first-push", "turn", "lost-copy", "sick-host"),
@@ -25,12 +30,7 @@ GROUPS = {
     ),
     "Busy fleets": ("names-40", "names-400", "hosts-40", "hosts-100", "hosts-200"),
     "Thousands of played hosts, which move no files": ("played-10000", "played-3000"),
-    "One download": ("large-file", "small-file", "many-files", "capped-flows", "far-seeder"),
-    "CPU time and memory": ("cpu", "lock", "lock-shard", "memory"),
-    "New versions": ("step", "deltas", "data-set"),
-    "Edits in a shared folder": ("edit", "edit-100000", "edit-large", "edit-update"),
     "Mirrors": ("mirror", "image-fleet", "image-requests", "image-alone", "image-memory"),
-    "Trackers": ("failed-leader", "hanging-disk", "writes", "idle"),
 }
 """The headings of the page, and the cases under each."""
 OTHERS = "Other cases"

@@ -81,28 +81,26 @@ def test_one_copy_is_singular() -> None:
     assert shown == ["1 copy", "1 copy", "1.01 copies"]
 
 
-def test_every_headline_shows_a_published_time() -> None:
+def test_the_headlines_are_published_rows_with_wins_and_losses() -> None:
     cases = published.load(ROOT)
-    for one in headlines.HEADLINES:
-        assert cases[one.case].rows[one.position].unit in ("s", "ms")
+    rows = [cases[one.case].rows[one.position] for one in headlines.HEADLINES]
+    assert [row.unit for row in rows] == ["ms", "ms", "ms", "MiB", "s", "s", "s", "s", "s"]
+    assert {row.ratio < 1 for row in rows} == {True, False}
 
 
-def test_the_readme_leads_with_the_fleet_and_shows_what_was_not_measured(checkout: Path) -> None:
+def test_the_readme_leads_with_failover_and_shows_what_was_not_measured(checkout: Path) -> None:
     readme = checkout / published.README
     readme.write_text(f"before\n{page.BEGIN}\nold\n{page.END}\nafter\n", "utf-8")
-    fleet = [
-        Row("the last agent", "one copy", "s", 22, 20, 1),
-        Row("8 hosts", "libtorrent", "s", 22, 36, 1, "left out"),
-    ]
-    step = [Row("a step", "the first push", "s", 0.5, 4, 1, "2 % were sent")]
-    new = {"swarm": Measured("9", "m", fleet), "step": Measured("9", "m", step)}
+    killed = [Row("a killed leader", "etcd", "ms", 20, 1000, 1, "left out")]
+    large = [Row("a large file", "curl", "s", 0.5, 0.25, 1)]
+    new = {"failed-leader": Measured("9", "m", killed), "large-file": Measured("9", "m", large)}
     published.update(checkout, new, list(new))
     lines = readme.read_text("utf-8").splitlines()
     _, _, first, second, *others = (line for line in lines if line.startswith("|"))
     assert (lines[0], lines[-1]) == ("before", "after")
-    assert first == f"| {headlines.HEADLINES[0].text} | 22 s | libtorrent: 36 s |"
-    assert second == f"| {headlines.HEADLINES[1].text} | not measured | |"
-    assert any(line.endswith("| 500 ms | the first push: 4 s |") for line in others)
+    assert first == f"| {headlines.HEADLINES[0].text} | 20 ms | etcd: 1,000 ms | 0.02 |"
+    assert second == f"| {headlines.HEADLINES[1].text} | not measured | | |"
+    assert any(line.endswith("| 500 ms | curl: 250 ms | 2.00 |") for line in others)
 
 
 def test_the_readme_names_each_release_of_its_rows():
