@@ -73,8 +73,9 @@ class _LateImports:
 
 LATE_IMPORT: Final = _LateImports()
 
-os.register_at_fork(
-    before=LATE_IMPORT.before_fork,
-    after_in_parent=LATE_IMPORT.after_fork_in_parent,
-    after_in_child=LATE_IMPORT.after_fork_in_child,
-)
+if hasattr(os, "register_at_fork"):  # on Windows, every run of pytest imports this module too
+    os.register_at_fork(
+        before=LATE_IMPORT.before_fork,
+        after_in_parent=LATE_IMPORT.after_fork_in_parent,
+        after_in_child=LATE_IMPORT.after_fork_in_child,
+    )
