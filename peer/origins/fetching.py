@@ -61,7 +61,7 @@ from peer.tasks.foreign import call_aside, cancelled_after
 from peer.tasks.scope import Closing
 from peer.trackers import Trackers
 from peer.transfer.download import time_limits
-from peer.transfer.download.downloader import TICK_S, Download
+from peer.transfer.download.downloader import TICK_S, Cancelled, Download
 from tracker_raft.client import OriginState, PartClaim
 from tracker_raft.errors import LocalError, NotFound, P2PError
 from tracker_raft.protocol.commands import ContentId
@@ -398,12 +398,12 @@ class BoundFetch:
         return encoded
 
     def _wait(self, stop: Cancel, seconds: float, goal: str = "had listed its files") -> None:
-        """Wait for ``seconds``. If ``stop`` is set, raise an :class:`OriginError` that says why."""
+        """Wait for ``seconds``. If ``stop`` is set, raise an error that says why."""
         if not stop.wait(seconds):
             return
         unlisted = f"before the origin of {self._name} {goal}"
         if self._cancel.is_set():
-            raise OriginError(f"stopped {unlisted}")
+            raise Cancelled(f"cancelled {unlisted}")
         if self._stopped():
             raise OriginError(f"deadline exceeded {unlisted}. {time_limits.MORE_TIME}")
         raise self._silence()

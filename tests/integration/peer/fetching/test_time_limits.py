@@ -1,14 +1,17 @@
 """One limit on the time without progress, with or without an agent. The clock is virtual."""
 
 import socket
+import threading
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from types import SimpleNamespace
 
 import pytest
 from fake_client import FakeClient
 from machine_client import MachineClient
+from waiting import LIMIT_S
 
-from peer import NoSource, NotPushed, Peer, push
+from peer import Cancelled, NoSource, NotPushed, Peer, push
 from peer.fleet.agent_socket import connection, events
 from peer.fleet.fetching import through_agent as fetching
 from peer.fleet.fetching.source import AgentAndStore
@@ -130,3 +133,16 @@ def test_a_timeout_covers_a_silent_origin(silent, tmp_path):
         pytest.raises(OriginError, match=r"sent nothing for 0.1 s.* raise --timeout"),
     ):
         peer.fetch("m", tmp_path / "x", stall_timeout_s=0.1)
+
+
+def test_a_fetch_that_is_cancelled_while_it_lists_an_origin_raises_cancelled(tmp_path):
+    trackers, cancel = MachineClient(), threading.Event()
+    with socket.create_server(("127.0.0.1", 0)) as server, ThreadPoolExecutor() as pool:
+        url = f"http://127.0.0.1:{server.getsockname()[1]}/x"
+        trackers.bind_origin("m", url)
+        server.settimeout(LIMIT_S)
+        with Peer(client=trackers, agent=False, origins=[url]) as peer:
+            fetch = pool.submit(peer.fetch, "m", tmp_path / "x", cancel=cancel)
+            with server.accept()[0], pytest.raises(Cancelled, match="before the origin of m"):
+                cancel.set()
+                fetch.result(LIMIT_S)
