@@ -25,7 +25,14 @@ from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.transport.dial import ConnectionLost
 from tracker_raft.client.transport.requester import Requester
 from tracker_raft.config import Address
-from tracker_raft.errors import BadRequest, NotFound, NoTracker, P2PError, Unavailable
+from tracker_raft.errors import (
+    BadRequest,
+    NotFound,
+    NoTracker,
+    OutcomeUnknown,
+    P2PError,
+    Unavailable,
+)
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.commands import INTEGER_MAX, AccessRole, Operation, check_int
 from tracker_raft.protocol.plain_words import in_words
@@ -37,6 +44,8 @@ from tracker_raft.support.structs import dataclass
 
 ATTEMPT_S = 2.0
 """How long the leader may take to answer one request for a membership change."""
+LAST_ATTEMPT_S = 0.25
+"""No further attempt begins with less time, because one without a reply leaves a doubt."""
 NOTICE_S = 3.0
 """How long a new tracker may take to notice that the cluster does not have it as a member."""
 
@@ -106,7 +115,8 @@ class MemberCalls:
         leadership.
 
         Raises :class:`NotFound` for a node that never was a member. Raises :class:`Unavailable`,
-        and does nothing, if the remaining members have no live majority by the deadline.
+        and does nothing, if the remaining members have no live majority by the deadline. After
+        :class:`OutcomeUnknown`, repeat the call.
         """
         report = progress or (lambda text: None)
         _change(self._requester, commands.RemoveNode(node), self._deadline(deadline_s), report)
@@ -188,18 +198,21 @@ def _change(
     """Send ``operation`` to the leader until it is done, refused for good, or the deadline passes.
 
     A missing majority and a failed transfer of the leadership may pass: a member may be restarting.
+    At the deadline, raises :class:`OutcomeUnknown` if any attempt may have taken effect.
     """
     cause: P2PError | None = None  # of the last attempt that the deadline did not cut short
-    shown = ""
+    shown, is_in_doubt = "", False
     while True:
+        leader = None
         try:
             leader, _ = find_leader(requester, deadline)
             within = min(deadline.left_s(), ATTEMPT_S)
             return requester.ask(leader, operation, deadline.within(within), attempt_s=within).body
         except AGAIN as error:
-            if deadline.left_s() <= PAUSE_S:
+            is_in_doubt |= leader is not None and isinstance(error, NoTracker | OutcomeUnknown)
+            if deadline.left_s() <= PAUSE_S + LAST_ATTEMPT_S:
                 what = in_words(operation.op)
-                raise Unavailable(
+                raise (OutcomeUnknown if is_in_doubt else Unavailable)(
                     f"{what} may not be done after {deadline.seconds:g} s: {cause or error}"
                 ) from error
             cause = error

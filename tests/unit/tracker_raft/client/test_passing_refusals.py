@@ -8,7 +8,14 @@ from tracker_raft.client.calls import leadership
 from tracker_raft.client.calls.membership import ATTEMPT_S, MemberCalls
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.config import Address
-from tracker_raft.errors import BadRequest, NoLeader, OutcomeUnknown, ShuttingDown, Unavailable
+from tracker_raft.errors import (
+    BadRequest,
+    NoLeader,
+    NoTracker,
+    OutcomeUnknown,
+    ShuttingDown,
+    Unavailable,
+)
 from tracker_raft.protocol.commands import Status
 
 NOT_TRANSFERRED = Unavailable("leadership was not transferred to another tracker")
@@ -62,6 +69,13 @@ def test_a_removal_is_repeated_while_it_has_time(refusal):
 def test_a_removal_ends_at_its_deadline_with_the_reason():
     with pytest.raises(Unavailable, match="after 9 s: there would be no majority"):
         Trackers(*[NO_MAJORITY] * 99).remove_node("n1", deadline_s=9)
+
+
+@pytest.mark.parametrize("lost", [NoTracker("no reply"), OutcomeUnknown("the leader changed")])
+def test_a_removal_that_may_have_happened_is_not_reported_as_failed(lost):
+    with pytest.raises(OutcomeUnknown, match="may not be done after 9 s"):
+        Trackers(lost, *[NO_MAJORITY] * 99).remove_node("n1", deadline_s=9)
+    Trackers(lost).remove_node("n1", deadline_s=9)
 
 
 def test_a_final_refusal_is_not_repeated():
