@@ -110,6 +110,12 @@ class NodeOptions:
             *(self.advertise, cluster, self.insecure, self.secure, line),
             by_secret=secret is not None,
         )
+        if config.identity is None and (self.secure or line):
+            log.warning(
+                "this tracker gets no identity, because 'insecure' is set and overrides %s. To "
+                "give it one, start it without that setting, in an empty directory",
+                "its join token" if line else "'secure'",
+            )
         port = config.client_bind.port
         http = http_config(self.http, self.http_open, port, self.http_cert, self.http_key)
         if http is not None and http.is_default and _overlap(config.raft_bind, http.bind):
