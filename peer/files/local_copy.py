@@ -78,7 +78,7 @@ class LocalCopy:
         part, never = existing_partial(part_path(self.path, self.content)), threading.Event()
         if part is None or not is_held(part):
             return False
-        _log.warning("%s is being fetched by another process: waiting for it", self.path)
+        _log.warning("another fetch is writing %s: waiting for it", self.path)
         while is_held(part) and not self.stopped():
             if self.progress is not None:
                 self.progress(Progress(0, 0, 0, 0.0, "waiting"))
