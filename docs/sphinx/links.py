@@ -30,7 +30,8 @@ VARIABLES = {
 }
 """The class that each usual variable of the guides stands for."""
 MAIN_CLASSES = "peer.Peer", "tracker_raft.TrackerClient"
-ONLY_PYTHON = "docs/embedding", "docs/library", "docs/python"
+GUIDES = "docs", "docs/fleet"
+ONLY_PYTHON = "docs/embedding", "docs/library", "docs/python", "docs/fleet/python"
 """On these pages, a word such as ``push`` is a call of a main class. Elsewhere it is a command."""
 
 _log = logging.getLogger(__name__)
@@ -126,7 +127,7 @@ def _is_linked_or_title(node: nodes.Node | None) -> bool:
 
 def link_inline_code(app: Sphinx, tree: nodes.document, page: str) -> None:
     """Link the Python names in a guide to the reference, and the guides that a docstring names."""
-    is_guide = page == app.config.root_doc or str(PurePosixPath(page).parent) == "docs"
+    is_guide = page == app.config.root_doc or str(PurePosixPath(page).parent) in GUIDES
     for code in list(tree.findall(nodes.literal)):
         text = code.astext()
         if _is_linked_or_title(code):

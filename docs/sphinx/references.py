@@ -15,10 +15,11 @@ from navigation import heading, toctree
 from sphinx.application import Sphinx
 from sphinx.util import logging
 
-from peer.cli.group import main
+from peer.cli.group import ROWS, main
 from tracker_raft.cli.short_help import HELP_ALL
 
 DIRECTORY = "docs/reference"
+FLEET_FOLDERS = {"fleet", "origins", "gateways"}
 
 _log = logging.getLogger(__name__)
 
@@ -73,8 +74,16 @@ def write_pages(app: Sphinx) -> None:
         path.write_text("\n\n".join(blocks) + "\n", encoding="utf-8")
 
 
-def command_list() -> Iterator[str]:
-    for task, names in main.commands.by_task().items():
+def is_of_the_fleet(command: str) -> bool:
+    """Return whether only the fleet, its origins or its gateways have that command."""
+    modules = (module for _, module, names in ROWS if command in names.split())
+    return all(FLEET_FOLDERS & {*module.split(".")} for module in modules)
+
+
+def command_list(*, of_the_fleet: bool) -> Iterator[str]:
+    for task, all_names in main.commands.by_task().items():
+        if not (names := [one for one in all_names if is_of_the_fleet(one) == of_the_fleet]):
+            continue
         yield f"\n### {task}\n"
         for name in names:
             yield f"- [`{name}`](/{DIRECTORY}/cli/{name}.rst): {main.commands[name].short_help}"
@@ -83,8 +92,8 @@ def command_list() -> Iterator[str]:
 
 def link_pages(app: Sphinx, page: str, source: list[str]) -> None:
     """List the generated pages after the introduction of their hand-written page."""
-    if page == "docs/cli":
-        section = "\n".join(["Commands", *command_list()])
+    if page in ("docs/cli", "docs/fleet/settings"):
+        section = "\n".join(["Commands", *command_list(of_the_fleet=page != "docs/cli")])
     elif page == "docs/python":
         entries = (f"/{DIRECTORY}/{python_page(title)}" for title in python_pages.pages())
         section = "Classes and functions\n" + toctree(entries, ":maxdepth: 1")

@@ -9,7 +9,7 @@ import click
 from tracker_raft.cli import group as cluster_cli
 from tracker_raft.cli.program import Commands, Program, Task
 
-_ROWS: Final = (
+ROWS: Final = (
     (Task.FILES, "peer.fleet.cli.push", "push"),
     (Task.FILES, "peer.cli.share", "share"),
     (Task.FILES, "peer.cli.transfer", "get"),
@@ -31,7 +31,7 @@ _ROWS: Final = (
 
 @click.group(
     cls=Program,
-    commands=Commands(_ROWS),
+    commands=Commands(ROWS),
     context_settings={"help_option_names": ["-h", "--help"]},
     help="Run a Raft-replicated cluster of trackers, and share files through it, peer to peer. The "
     "trackers record the names, their versions, and which peers have them. Python programs do the "
