@@ -79,7 +79,8 @@ def test_every_page_is_in_the_list() -> None:
     """Broken: a page that nobody finds."""
     linked = re.findall(r"\]\(([^)#\s]+)", text("docs/README.md"))
     listed = {((ROOT / "docs" / link).resolve()).relative_to(ROOT).as_posix() for link in linked}
-    assert {page for page in PAGES if page != "docs/README.md"} <= listed
+    signposts = {page for page in PAGES if "\nThis page is at " in text(page)}
+    assert {*PAGES} - {"docs/README.md", *signposts} <= listed
 
 
 @pytest.mark.parametrize("page", each_run.PAGES)

@@ -547,7 +547,13 @@ def test_the_folders_of_tests_mirror_the_packages(top: str) -> None:
 
 OTHER_PART = re.compile(r"(^|[./])(fleet|origins|gateways)($|[./])")
 """Matches the path or the name of a module outside the core."""
-DRIVE_ALL_PARTS = {"destinations", "patched_program", "version_logs", "version_stories"}
+DRIVE_ALL_PARTS = {
+    "console_blocks",
+    "destinations",
+    "patched_program",
+    "version_logs",
+    "version_stories",
+}
 
 
 def test_the_path_of_a_test_names_its_part() -> None:

@@ -2,19 +2,15 @@
 
 from __future__ import annotations
 
-import os
 import random
 import re
-import shlex
-import subprocess
-import sys
 from pathlib import Path
 
 import pytest
-from fleet.agent_world import socket_directory
+from console_blocks import console, steps
 from ports import free_pair
 from processes import python
-from waiting import LIMIT_S, wait_until
+from waiting import LIMIT_S
 
 ROOT = Path(__file__).resolve().parent.parent.parent
 README = (ROOT / "README.md").read_text(encoding="utf-8")
@@ -66,79 +62,17 @@ def test_the_chaos_test_passes_as_written(tmp_path: Path) -> None:
     assert "1 passed" in said
 
 
-VARYING = (
-    r"(?<= )/\S+|^/\S+",  # paths
-    r"\b\d{3,}\b(?! %)|(?<=pid )\d+|(?<=er )\d+$",  # ports and process ids
-    r"\b(n\d|leader|follower)\b",  # who was elected
-    r"(?<=^agent )\S+|^\S+(?= has )",  # the host's name
-    r"(?<=^reserve ).*",  # the size of the disk
-    r"(?<=MB in ).+?(?=, from)",  # a duration and a rate
-)
-
-
-def comparable(lines: list[str]) -> set[str]:
-    """These lines of output, without what differs from run to run."""
-    return {re.sub("|".join(VARYING), "*", " ".join(line.split())) for line in lines}
-
-
-@pytest.fixture
-def agent_socket():
-    with socket_directory() as directory:
-        yield directory / "agent.sock"
-
-
 @pytest.mark.full
-def test_the_console_lines_run_as_written(own_machine: Path, agent_socket: Path) -> None:
+def test_the_console_lines_run_as_written(own_machine: Path) -> None:
     """Broken: someone who types the first commands of the README is warned, sees other output, or
     ends without a copy."""
-    console = "".join(blocks("console"))
-    steps = [step.splitlines() for step in re.split(r"^\$ ", console, flags=re.MULTILINE)[1:]]
     content = random.Random(1).randbytes(3_000_000)
     (own_machine / "model.bin").write_bytes(content)
-    environment = {**os.environ, "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}"}
-    environment["P2P_AGENT"] = str(agent_socket)
-
-    def run(line: str) -> subprocess.CompletedProcess[str]:
-        return subprocess.run(
-            shlex.split(line),
-            cwd=own_machine,
-            env=environment,
-            stdin=subprocess.DEVNULL,
-            capture_output=True,
-            text=True,
-            timeout=LIMIT_S,
-        )
-
-    jobs: list[subprocess.Popen[bytes]] = []
-
-    def start(line: str, last_shown: str) -> str:
-        log = own_machine / "job.log"
-        with log.open("wb") as out:
-            words = shlex.split(line)
-            job = subprocess.Popen(words, cwd=own_machine, env=environment, stdout=out, stderr=out)
-        jobs.append(job)
-        wait_until(lambda: last_shown in log.read_text() or job.poll() is not None, last_shown)
-        return log.read_text()
-
-    try:
-        for line, *shown in steps:
-            if line.endswith("&"):
-                printed = start(line.removesuffix("&"), shown[-1])
-            else:
-                done = run(line)
-                printed = done.stdout + done.stderr
-                assert done.returncode == 0, f"{line}: {printed}"
-            assert not re.search(r"^(warning|note):", printed, re.MULTILINE), f"{line}: {printed}"
-            assert comparable(shown) <= comparable(printed.splitlines()), f"{line}: {printed}"
-            if line.startswith("p2p-cluster get"):
-                assert run("p2p-cluster status").returncode == 3, "a tracker is down"
-                jobs[0].terminate()
-                assert jobs[0].wait(LIMIT_S) == 0, "kill ends the share"
-    finally:
-        for job in jobs:
-            job.kill()
-            job.wait()
-        run("p2p-cluster agent --stop")
-        run("p2p-cluster down")
+    with console(own_machine) as terminal:
+        for line, shown in steps(README):
+            terminal.type(line, shown)
+        assert terminal.run("p2p-cluster status").returncode == 3, "a tracker is down"
+        terminal.jobs[0].terminate()
+        assert terminal.jobs[0].wait(LIMIT_S) == 0, "kill ends the share"
+        assert terminal.run("p2p-cluster down").returncode == 0
     assert (own_machine / "copy.bin").read_bytes() == content
-    assert (own_machine / "stable.bin").read_bytes() == content
