@@ -1,6 +1,5 @@
 """The manual has the parts of the code: the library's pages are complete without the fleet's."""
 
-import os
 import re
 from pathlib import Path
 
@@ -42,7 +41,7 @@ def test_the_library_needs_no_term_of_the_fleet(page):
 
 
 def test_each_part_has_its_folder():
-    assert {os.path.dirname(page) for page in listed_under("The library")} == {""}
+    assert [page for page in listed_under("The library") if "/" in page] == []
     in_folder = {page.relative_to(DOCS).as_posix() for page in DOCS.glob("fleet/**/*.md")}
     assert {*listed_under("Fleets")} == in_folder
 

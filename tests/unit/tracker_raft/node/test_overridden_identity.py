@@ -7,8 +7,13 @@ from tracker_raft.node.options import NodeOptions
 TOKEN = f"p2p+join://127.0.0.1:7000/{'A' * 43}/c2VjcmV0c2VjcmV0c2VjcmV0c2U"
 USUAL = {
     **dict.fromkeys(["raft_listen", "join", "advertise", "cluster", "trust", "http"]),
-    **{"members": (), "insecure": False, "secure": False, "http_open": False},
-    **{"http_cert": None, "http_key": None, "election_timeout_s": 0.25},
+    "members": (),
+    "insecure": False,
+    "secure": False,
+    "http_open": False,
+    "http_cert": None,
+    "http_key": None,
+    "election_timeout_s": 0.25,
 }
 
 
