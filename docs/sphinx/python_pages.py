@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from functools import cache
 from importlib import import_module
 from itertools import chain
+from pathlib import Path
 
 from entries import Entries
 from navigation import heading
@@ -15,6 +16,7 @@ from sources import Home, home_of
 
 from tracker_raft.support.member_groups import EVERYDAY, Members, members_of
 
+DOCS = Path(__file__).resolve().parent.parent
 PACKAGES = "peer", "tracker_raft", "tracker_raft.testing"
 WITH_OWN_PAGE = "Peer", "TrackerClient", "AsyncPeer", "AsyncTrackerClient", "TrackerNode", "Cluster"
 """These classes come first. Any other that groups its members gets a page of its own too."""
@@ -94,6 +96,14 @@ def blocks_of(page: str) -> Iterator[str]:
             yield from _by_task(name, cls, members)
         else:
             yield _entries().of(name)
+            yield from _link_to_error(name.rpartition(".")[2])
+
+
+def _link_to_error(cls: str) -> Iterator[str]:
+    """Yield the last paragraph of an error class: a link to the page that says what to do."""
+    for page in ("errors", "fleet/errors"):
+        if f"\n### {cls}\n" in (DOCS / f"{page}.md").read_text(encoding="utf-8"):
+            yield f"   See `its causes and what to do <../../{page}.html#{cls.lower()}>`__."
 
 
 def _by_task(name: str, cls: type, members: Members) -> Iterator[str]:
