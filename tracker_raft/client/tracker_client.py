@@ -157,10 +157,6 @@ class _Signer:
 @grouped(
     {
         "Names and versions": "list lookup_all publish publish_many retention set_retention",
-        "Placements and rollouts": "unplace placements agents rollout switches retry_rollout "
-        "skip_host undo_rollout releases all_releases",
-        "Copies": "keep copies missing_copies drain draining",
-        "Origins": "bind_origin unbind_origin origins",
         "Users and keys": "join_line open_join_lines end_join_line users certificates revoke "
         "revoke_user may_revoke quota set_quota audit",
         "Namespaces": "namespaces namespace_members create_namespace close_namespace "
@@ -170,6 +166,10 @@ class _Signer:
         "The cluster": "members add_node remove_node replace_node transfer_leadership stats "
         "offer_identity require_identity authorities rotate_authorities",
         "The client itself": "close config identity configured endpoint endpoints seen call",
+        "Placements and rollouts": "place unplace placements agents rollout wait_for_rollout "
+        "switches retry_rollout skip_host undo_rollout releases all_releases",
+        "Copies": "keep copies missing_copies drain draining",
+        "Origins": "bind_origin unbind_origin origins",
     },
     # Peers make the first calls, to serve, to push and to read origins. Agents make the others.
     internal="join join_many complete leave renew invite invitations tickets lookup_at "
@@ -194,8 +194,6 @@ class TrackerClient(SwarmCalls, OtherCalls):
         watch(prefix)                iterate over changes as they happen
         peers(reference)             list the peers that serve a version
         status()                     read the state of a tracker
-        place(reference)             in a fleet: tell hosts to keep a version
-        wait_for_rollout(reference)  in a fleet: wait until those hosts have it
 
     A reference is ``NAME``, ``NAME@TAG``, ``NAME@vN``, a :class:`FileRecord`, or a result that has
     a ``record``. ``docs/library.md`` is the guide.
