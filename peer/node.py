@@ -502,6 +502,7 @@ class Peer(FleetCalls, OriginCalls):
             self.id,
             content_bytes(content),
             copies,
+            own_address=self.address,
             poll_s=in_seconds(poll_s),
             deadline_s=in_seconds(deadline_s),
             wait=stop,
