@@ -71,8 +71,8 @@ class TrackerParts:
     events: ClusterEvents = field(init=False)
     _applied: int = 0
     _lags_ms: dict[int, int] = field(default_factory=dict)
-    """For each log index of :meth:`actions`, the result of :meth:`lag_ms` when it was first
-    seen."""
+    """For each log index of :meth:`actions`, the lowest result of :meth:`lag_ms` since it was
+    first seen. After a replay, the first result includes the idle time before the start."""
 
     def __post_init__(self) -> None:
         self.events = ClusterEvents(self.view())
@@ -106,9 +106,10 @@ class TrackerParts:
         """Return the last rows of the audit trail, newest first, with their ages in real time."""
         machine, lag_ms = self.replica.machine, self.lag_ms()
         rows = machine.newest_actions(ACTIONS_SHOWN, machine.time_ms)
-        self._lags_ms = {row["index"]: self._lags_ms.get(row["index"], lag_ms) for row in rows}
+        indexes = (row["index"] for row in rows)
+        self._lags_ms = {one: min(self._lags_ms.get(one, lag_ms), lag_ms) for one in indexes}
         for row in rows:
-            row["ago_ms"] += max(lag_ms - self._lags_ms[row["index"]], 0)
+            row["ago_ms"] += lag_ms - self._lags_ms[row["index"]]
         return rows
 
     def view(self) -> ClusterView:

@@ -40,6 +40,10 @@ class RolloutEvents:
     def look(self, events: Reversible[RolloutEvent], lag_ms: int = 0) -> None:
         """Keep those of the state machine's ``events`` that are new since the last call.
         ``lag_ms`` is how far the state machine's time is behind the tracker's clock."""
+        for kept in self._kept.values():  # after a replay, the first lag was too high
+            higher = [*takewhile(lambda one: one[2] > lag_ms, kept)]
+            for at, (number, event, _) in enumerate(higher):
+                kept[at] = number, event, lag_ms
         new = [*takewhile(lambda one: one is not self._last, reversed(events))]
         for event in reversed(new):
             self._count += 1

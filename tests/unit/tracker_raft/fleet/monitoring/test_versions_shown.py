@@ -208,3 +208,10 @@ def test_an_election_makes_no_rollout_event_younger():
     kept, event = RolloutEvents(), RolloutEvent(1000, Happened.HALTED, NAME, 2, "a", WHY)
     kept.look([event], lag_ms=500)
     assert [kept.rows(1100, lag_ms=lag)[0]["ago_ms"] for lag in (0, 500, 3500)] == [100, 100, 3100]
+
+
+def test_an_event_that_was_replayed_after_idle_hours_goes_on_ageing():
+    kept, event = RolloutEvents(), RolloutEvent(1000, Happened.HALTED, NAME, 2, "a", WHY)
+    kept.look([event], lag_ms=9000)
+    kept.look([event], lag_ms=500)  # the next entry brings the idle time into logical time
+    assert kept.rows(9500, lag_ms=2500)[0]["ago_ms"] == 10_500
