@@ -31,7 +31,7 @@ class Progress(AsJson):
             delta's base.
         phase: The current stage of the fetch, which is usually ``fetching``. In ``hashing``,
             existing data is checked, and the byte counts are those of the check, or 0 where
-            unknown. In ``waiting``, another process fetches the content to the same path. In
+            unknown. In ``waiting``, another fetch writes the content to the same path. In
             ``copying``, the store of this machine's agent has the content, and the bytes are those
             copied so far. In ``verifying``, everything has arrived, and is hashed once more as it
             is on disk.

@@ -103,7 +103,7 @@ class TrackerStatus(TypedDict):
 
     Attributes:
         node: The id of this tracker.
-        cluster: The id of its cluster.
+        cluster: The name of its cluster.
         role: Its role in Raft. A candidate is asking for votes.
         leader: The id of the tracker that this one takes for the leader, or None if it knows none.
         term: The newest Raft term that it knows. Each election raises the term.

@@ -211,9 +211,12 @@ def _change(
         except AGAIN as error:
             is_in_doubt |= leader is not None and isinstance(error, NoTracker | OutcomeUnknown)
             if deadline.left_s() <= PAUSE_S + LAST_ATTEMPT_S:
-                what = in_words(operation.op)
-                raise (OutcomeUnknown if is_in_doubt else Unavailable)(
-                    f"{what} may not be done after {deadline.seconds:g} s: {cause or error}"
+                text = f"{in_words(operation.op)} may not be done after {deadline.seconds:g} s"
+                if not is_in_doubt:
+                    raise Unavailable(f"{text}: {cause or error}") from error
+                raise OutcomeUnknown(
+                    f"{text}. The leader did not confirm it, but it can still take effect; repeat "
+                    f"it once a majority of the trackers runs. Last attempt: {cause or error}"
                 ) from error
             cause = error
             if type(error) is Unavailable and error.message != shown:  # an operator may have to act

@@ -73,7 +73,7 @@ def test_a_removal_ends_at_its_deadline_with_the_reason():
 
 @pytest.mark.parametrize("lost", [NoTracker("no reply"), OutcomeUnknown("the leader changed")])
 def test_a_removal_that_may_have_happened_is_not_reported_as_failed(lost):
-    with pytest.raises(OutcomeUnknown, match="may not be done after 9 s"):
+    with pytest.raises(OutcomeUnknown, match=r"after 9 s. .* can still take effect"):
         Trackers(lost, *[NO_MAJORITY] * 99).remove_node("n1", deadline_s=9)
     Trackers(lost).remove_node("n1", deadline_s=9)
 
