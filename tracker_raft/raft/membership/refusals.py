@@ -67,7 +67,8 @@ def lost_memory(node: str) -> Refusal:
     return Refusal(
         f"node {node!r} has lost its memory: its directory was made anew, and is not the one that "
         f"is known here. It must not vote. Mount its volume if that is missing; otherwise use "
-        f"'replace-node', or remove it and add a new member",
+        f"'replace-node', or remove it and add a new member. That needs a majority; without one, "
+        f"use 'recover'",
         cause=Cause.LOST_MEMORY,
     )
 

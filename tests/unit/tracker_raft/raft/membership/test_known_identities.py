@@ -29,6 +29,7 @@ def test_a_birth_met_once_is_known_in_the_next_run() -> None:
     with pytest.raises(BadRequest, match="'n2' has lost its memory") as refused:
         again.check("n2", "second")
     assert "first" not in str(refused.value), "whoever asks would know what it must say"
+    assert str(refused.value).endswith("That needs a majority; without one, use 'recover'")
     with pytest.raises(BadRequest):
         knows(storage).check("n2", "second")
     assert storage.names() == ["members"]
