@@ -13,8 +13,8 @@ import dataclasses
 import os
 import secrets
 import threading
-from collections.abc import Callable, Collection, Sequence
-from contextlib import nullcontext
+from collections.abc import Callable, Collection, Iterator, Sequence
+from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO, NoReturn, Self
 
@@ -22,12 +22,13 @@ import peer
 from peer.assembly import Parts, follower_for
 from peer.content.file_filter import pattern_for, patterns_of
 from peer.content.manifest import Manifest
-from peer.fetching.calls import ends_at_close, text_of
+from peer.fetching.calls import content_of, ends_at_close, text_of
 from peer.fetching.cancelling import cancellable
 from peer.fetching.fetcher import Fetcher
 from peer.fetching.left_partials import clear_left_partials
 from peer.fetching.resolver import Resolved
 from peer.fetching.sources import Sources
+from peer.files.missing import NoSuchVersion
 from peer.files.resume import LocalPieces
 from peer.files.scanned import HashProgress, Scanned
 from peer.fleet.calls import FleetCalls
@@ -46,7 +47,7 @@ from peer.transfer.announce.other_seeders import COPIES_POLL_S, await_copies
 from peer.transfer.download.downloader import Download, DownloadOptions
 from peer.transfer.download.request import FetchRequest, ResolvedRequest, until
 from tracker_raft.client import TrackerClient
-from tracker_raft.client.references import Reference, record_of, reference_of
+from tracker_raft.client.references import Reference, check_same, record_of, reference_of
 from tracker_raft.client.tracker_client import AddressesOrCluster, addresses_and_identity, selecting
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest
@@ -254,8 +255,8 @@ class Peer(FleetCalls, OriginCalls):
     ) -> peer.Shared:
         """Publish a file or directory, and serve it until this peer closes.
 
-        After an error, the files are not served. They are not published either, unless the error is
-        ``OutcomeUnknown``, which leaves that open.
+        After an error, the files are not served. The version may be published all the same: after
+        ``OutcomeUnknown``, or if the call has failed to move ``tag``, which is a second write.
 
         Args:
             path: The file or directory.
@@ -308,6 +309,7 @@ class Peer(FleetCalls, OriginCalls):
             from peer.files.listing import list_path
             from peer.files.selection import Selection
             from peer.transfer.announce.publishing import publish_one, shared_by, version_meant
+        self._check_record(name)
         name = check_new_name(scan.share_name(path)) if name is None else reference_of(name)
         if watch or live:
             with LATE_IMPORT:
@@ -457,7 +459,9 @@ class Peer(FleetCalls, OriginCalls):
     ) -> bool:
         """Wait until other peers have downloaded a version completely.
 
-        A peer counts even if it has left since. While no tracker answers, the call keeps waiting.
+        A peer counts once one of the call's requests has seen it with a complete copy, even if it
+        leaves later. So the call can miss a peer that fetches without ``seed``, or that leaves at
+        once. While no tracker answers, the call keeps waiting.
 
         Args:
             content: ``NAME@TAG``, ``NAME@vN``, a record or a content id.
@@ -628,7 +632,7 @@ class Peer(FleetCalls, OriginCalls):
             fresh=fresh,
             offline=self.is_offline(fresh, offline),
             moves_on=True,
-            expected=_content_of(name_or_id),
+            expected=content_of(name_or_id),
         )
         with cancellable(cancel, progress, self._closing) as (token, report):
             request = dataclasses.replace(request, cancel=token, progress=report)
@@ -711,10 +715,16 @@ class Peer(FleetCalls, OriginCalls):
             ...         break
         """
         self._fetcher.work.require_open()
+
+        @contextmanager
+        def own() -> Iterator[Peer]:
+            self._check_followed(name, fresh, offline)
+            yield self
+
         return follower_for(load, children)(
             reference_of(name),
             dest,
-            lambda: nullcontext(self),
+            own,
             cancel,
             signed_by=signed_by,
             fresh=fresh,
@@ -795,6 +805,7 @@ class Peer(FleetCalls, OriginCalls):
             fresh=fresh,
             offline=self.is_offline(fresh, offline),
             moves_on=True,
+            expected=content_of(name_or_id),
         )
         with self._naming_folder(request, "open"):
             return self._open(request, path, on_close, on_demand)
@@ -962,7 +973,9 @@ class Peer(FleetCalls, OriginCalls):
             ...     print(one.resolve("models/a").content)
         """
         request = self._request(name_or_id, signed_by, fresh, offline, deadline_s)
-        return self._fetcher.resolver.resolve(request)
+        found = self._fetcher.resolver.resolve(request)
+        check_same(name_or_id, found.record, NoSuchVersion)
+        return found
 
     @ends_at_close()
     def resolve_first(
@@ -1068,11 +1081,6 @@ def agent_and_store_of(peer: Peer) -> AgentAndStore:
 def opener_of(peer: Peer) -> Opener:
     """Return what opens the files of ``peer`` in this process."""
     return peer._parts.opener()
-
-
-def _content_of(wanted: Reference | bytes) -> bytes | None:
-    """Return the content id of a record, or None for a name or an id."""
-    return None if isinstance(wanted, str | bytes | os.PathLike) else record_of(wanted).content
 
 
 def _new_peer_id() -> str:

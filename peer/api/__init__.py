@@ -12,6 +12,7 @@ import inspect
 import os
 import threading
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypedDict, TypeVar, Unpack, cast
 
@@ -457,10 +458,17 @@ def follow(
         ...     print("now at", fetched.version)
         ...     break
     """
+
+    @contextmanager
+    def own_peer() -> Iterator[Peer]:
+        with Peer(**own) as peer:
+            peer._check_followed(name, fresh, offline)
+            yield peer
+
     return follower_for(load, children)(
         reference_of(name),
         dest,
-        lambda: Peer(**own),
+        own_peer,
         cancel,
         signed_by=signed_by,
         fresh=fresh,

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import functools
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Any, Final, TypeVar, cast
 
 from peer.fetching.fetcher import Fetcher
@@ -17,7 +17,14 @@ from peer.tasks import Cancel
 from peer.transfer.download.downloader import DownloadOptions
 from peer.transfer.download.request import FetchRequest, until
 from peer.transfer.protocol.replies import asked_text
-from tracker_raft.client.references import Reference, reference_of
+from tracker_raft.client.references import (
+    Reference,
+    check_current,
+    is_record,
+    record_of,
+    reference_of,
+)
+from tracker_raft.errors import Unavailable
 from tracker_raft.support.arguments import Duration
 from tracker_raft.support.system.late_imports import LATE_IMPORT
 
@@ -69,7 +76,18 @@ class PeerCalls:
             fresh=fresh,
             offline=self.is_offline(fresh, offline),
             moves_on=True,
+            expected=content_of(name_or_id),
         )
+
+    def _check_record(self, given: Reference | None) -> None:
+        """Raise :class:`NoSuchVersion` for a record whose number has other files by now."""
+        check_current(given, self._fetcher.sources.trackers.lookup, NoSuchVersion)
+
+    def _check_followed(self, given: Reference, fresh: bool, offline: bool | None) -> None:
+        """Do :meth:`_check_record` if a tracker answers, because a follower outlasts outages."""
+        if not self.is_offline(fresh, offline):
+            with suppress(Unavailable):
+                self._check_record(given)
 
     @contextmanager
     def _naming_folder(self, request: FetchRequest, method: str) -> Iterator[None]:
@@ -86,6 +104,11 @@ class PeerCalls:
     @property
     def _closing(self) -> Cancel:
         return self._fetcher.work.closing
+
+
+def content_of(wanted: Reference | bytes) -> bytes | None:
+    """Return the content id of a record or result, or None for any other reference."""
+    return record_of(wanted).content if is_record(wanted) else None
 
 
 def text_of(wanted: Reference | bytes) -> str:

@@ -103,13 +103,13 @@ def push(
         >>> pushed = peer.push("model.bin", "models/c", tag="stable", deadline_s="10m")
         >>> print(pushed.record.versioned)
     """
-    base = None if base is None else reference_of(base)
-    name = default_name(path, base) if name is None else reference_of(name)
+    base_text = None if base is None else reference_of(base)
+    name = default_name(path, base_text) if name is None else name
     # A wrong argument is reported even where no tracker is known.
     labels = None if on is None else as_text(on)
     PushRequest(
-        path_of(path, base),
-        name,
+        path_of(path, base_text),
+        reference_of(name),
         tag,
         copies,
         labels,
@@ -117,7 +117,7 @@ def push(
         meta=meta,
         undo_on_failure=undo_on_failure,
         keep=keep,
-        base=base,
+        base=base_text,
         remove=remove,
         expect=expect,
         replace=replace,

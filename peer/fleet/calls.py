@@ -129,6 +129,8 @@ class FleetCalls(PeerCalls):
             from peer.files.selection import Selection
             from peer.fleet.pushing import Push, PushRequest  # most programs push nothing
             from peer.fleet.pushing.request import default_name, path_of
+        self._check_record(name)
+        self._check_record(base)
         base = None if base is None else reference_of(base)
         request = PushRequest(
             path_of(path, base),

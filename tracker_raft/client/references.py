@@ -1,4 +1,7 @@
-"""The forms in which a call takes a version: as text, as a record, or as a result. Pure.
+"""The forms in which a call takes a version: as text, as a record, or as a result.
+
+A name that is removed and published again starts at v1, so the ``NAME@vN`` of a record can come to
+mean other files. Each call that takes a record therefore compares the content ids.
 
 Container tools write ``NAME:TAG`` for ``NAME@TAG``. A name may contain a colon, so that form only
 gets a hint (:func:`colon_hint`).
@@ -6,10 +9,16 @@ gets a hint (:func:`colon_hint`).
 
 from __future__ import annotations
 
-from typing import Protocol, TypeAlias
+from collections.abc import Callable
+from contextlib import suppress
+from typing import TYPE_CHECKING, Protocol, TypeAlias
 
-from tracker_raft.errors import BadArgument, BadRequest
+from tracker_raft.errors import BadArgument, BadRequest, NotFound
 from tracker_raft.protocol.commands import FileRecord, split_reference
+
+if TYPE_CHECKING:
+    from tracker_raft.client.transport.deadline import Deadline
+    from tracker_raft.support.arguments import Duration
 
 
 class HasRecord(Protocol):
@@ -41,6 +50,54 @@ def reference_of(given: Reference) -> str:
     if hasattr(given, "__fspath__"):  # a name may be built as a path
         return str(given.__fspath__())
     return record_of(given).versioned
+
+
+def is_record(given: object) -> bool:
+    """Whether a reference is a record or a result, and not text, a path or a content id."""
+    return isinstance(given, FileRecord) or isinstance(getattr(given, "record", None), FileRecord)
+
+
+def check_same(given: object, found: FileRecord | None, kind: type[NotFound] = NotFound) -> None:
+    """Raise ``kind`` if ``given`` is a record, and ``found`` has its number but other content."""
+    if found is None or not is_record(given):
+        return
+    record = record_of(given)
+    if found.version == record.version and found.content != record.content:
+        raise kind(
+            f"{record.versioned} has other files than the record that was given, because the name "
+            f"was removed and published again; nothing was done. Look it up again"
+        )
+
+
+def check_current(
+    given: object, lookup: Callable[[str], FileRecord], kind: type[NotFound] = NotFound
+) -> None:
+    """Look a record up, and do :func:`check_same`. A version that is gone passes, because the call
+    that follows knows whether that is an error."""
+    found = None
+    if is_record(given):
+        with suppress(NotFound):
+            found = lookup(record_of(given).versioned)
+    check_same(given, found, kind)
+
+
+class Lookups(Protocol):
+    """The part of a client that :func:`current_reference` uses."""
+
+    lookup: Callable[..., FileRecord]
+    _deadline: Callable[[Duration | None], Deadline]
+
+
+def current_reference(
+    client: Lookups, given: Reference, deadline_s: Duration | None
+) -> tuple[str, Duration | None]:
+    """Return the reference as text after :func:`check_current`, and the rest of ``deadline_s``.
+    This is for operations that carry only the number of a version. Text costs no request."""
+    if not is_record(given):
+        return reference_of(given), deadline_s
+    deadline = client._deadline(deadline_s)
+    check_current(given, lambda text: client.lookup(text, deadline_s=deadline.rest()))
+    return reference_of(given), deadline.rest()
 
 
 def name_of(given: Reference) -> str:

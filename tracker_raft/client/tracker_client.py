@@ -46,7 +46,14 @@ from tracker_raft.client.calls.watch import Watch, Watches
 from tracker_raft.client.decoding import Files, read_key, read_reply
 from tracker_raft.client.other_calls import OtherCalls, with_other_calls
 from tracker_raft.client.page_results import Page
-from tracker_raft.client.references import Reference, check_prefix, colon_hint, reference_of
+from tracker_raft.client.references import (
+    Reference,
+    check_prefix,
+    check_same,
+    colon_hint,
+    current_reference,
+    reference_of,
+)
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Clock, Deadline
 from tracker_raft.client.transport.dial import TlsClient
@@ -196,7 +203,8 @@ class TrackerClient(SwarmCalls, OtherCalls):
         status()                     read the state of a tracker
 
     A reference is ``NAME``, ``NAME@TAG``, ``NAME@vN``, a :class:`FileRecord`, or a result that has
-    a ``record``. ``docs/library.md`` is the guide.
+    a ``record``. A call raises :class:`NotFound` for a record whose number has other files by now.
+    ``docs/library.md`` is the guide.
 
     A pickled client holds the addresses and the directory of its credentials, and no key.
 
@@ -325,7 +333,8 @@ class TrackerClient(SwarmCalls, OtherCalls):
                 the default of the client.
 
         Returns:
-            The :class:`FileRecord` of the version.
+            The :class:`FileRecord` of the version. Its ``tags`` has all tags of the name, and is
+            empty in a look-up by content id.
 
         Raises:
             NotFound: The name or version does not exist.
@@ -335,6 +344,7 @@ class TrackerClient(SwarmCalls, OtherCalls):
         Example:
             >>> record = client.lookup("models/a@stable")
         """
+        given = name_or_content
         if not isinstance(name_or_content, bytes | bytearray | memoryview):
             name_or_content = reference_of(name_or_content)
         operation = lookup_of(name_or_content)
@@ -347,7 +357,9 @@ class TrackerClient(SwarmCalls, OtherCalls):
         files = read_key(operation, reply, "files", Files)
         if not files:
             raise NotFound(f"no file {name_or_content!r}")
-        return _newest_first(files)[0]
+        found = _newest_first(files)[0]
+        check_same(given, found)
+        return found
 
     def lookup_at(
         self, tracker: str | Address, name: str, *, deadline_s: Duration | None = None
@@ -478,7 +490,12 @@ class TrackerClient(SwarmCalls, OtherCalls):
         Example:
             >>> removed = client.remove("models/a@v3")
         """
-        name = reference_of(name)
+        name, deadline_s = current_reference(self, name, deadline_s)
+        if isinstance(commands.split_reference(name)[1], str):
+            raise BadRequest(
+                f"{name!r} names a tag, and only a name or NAME@vN can be removed; nothing was "
+                f"removed. 'untag' removes a tag, and leaves its version"
+            )
         operation = commands.Remove(name)
         reply = self._write(operation, deadline_s)
         return read_key(operation, reply, "removed", Files)
@@ -520,7 +537,7 @@ class TrackerClient(SwarmCalls, OtherCalls):
             ...     for change in changes:
             ...         print(change)
         """
-        prefix = reference_of(prefix)
+        prefix, _ = current_reference(self, prefix, deadline_s)
         if place is not None:
             if from_index is not None or from_position:
                 raise BadArgument("place and from_index or from_position are given; omit one")

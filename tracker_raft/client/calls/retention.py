@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from tracker_raft.client.calls.arguments import LevelOrWord, milliseconds
 from tracker_raft.client.decoding import Files, read_key, read_reply
-from tracker_raft.client.references import Reference, name_of, reference_of
+from tracker_raft.client.references import Reference, check_same, current_reference, name_of
 from tracker_raft.client.results import RetentionPolicy, Tagged
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Deadline
@@ -33,6 +33,7 @@ class RetentionCalls:
     config: ClientConfig
     call: Callable[..., Reply]
     lookup: Callable[..., FileRecord]
+    _deadline: Callable[[Duration | None], Deadline]
     _write: Callable[..., Reply]
 
     def versions(
@@ -74,6 +75,8 @@ class RetentionCalls:
             reply = self.call(operation, level=level, deadline_s=left_s)
             found = (page := read_key(operation, reply, "files", Files)) + found
             if not page or not reply.body.get("more"):
+                for one in found:
+                    check_same(name, one)
                 return tuple(replace(one, tags=found[-1].tags) for one in found)
 
     def tag(
@@ -85,7 +88,10 @@ class RetentionCalls:
         expected: int | None = None,
         deadline_s: Duration | None = None,
     ) -> Tagged:
-        """Point a tag at a version. Repeating the call changes nothing.
+        """Point a tag at a version.
+
+        A repeat changes nothing if the tag is still there. With ``expected``, a repeat after the
+        call has moved the tag raises :class:`Conflict`.
 
         Args:
             name: ``NAME@vN``, a record, or ``NAME@TAG`` for the version that this other tag points
@@ -116,7 +122,7 @@ class RetentionCalls:
         Example:
             >>> tagged = client.tag("models/a@v3", "stable", expected=2)
         """
-        name = reference_of(name)
+        name, deadline_s = current_reference(self, name, deadline_s)
         bare, which = split_reference(name)
         if which is None and version is None:
             raise BadArgument(f"{name!r} names no version; pass '{name}@vN' or a record")
@@ -162,7 +168,7 @@ class RetentionCalls:
         Example:
             >>> record = client.untag("models/a@canary")
         """
-        name = reference_of(name)
+        name, deadline_s = current_reference(self, name, deadline_s)
         bare, which = split_reference(name)
         if isinstance(which, str):
             if tag not in (None, which):

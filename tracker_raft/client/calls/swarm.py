@@ -158,13 +158,14 @@ class SwarmCalls:
             >>> addresses = [one.address for one in client.peers("models/a@stable")]
         """
         call: Callable[..., Reply] = partial(self.call, deadline_s=deadline_s)
+        given = content
         if not isinstance(content, bytes | bytearray | memoryview):
             content = reference_of(content)
         if isinstance(content, str) and parse_content_hex(content) is None:
             # The look-up and the listing share one deadline.
             call = partial(self._call, deadline=self._deadline(deadline_s))
             level = level or Level.LINEARIZABLE
-            content = self.lookup(content, level=level, deadline_s=deadline_s).content
+            content = self.lookup(given, level=level, deadline_s=deadline_s).content
         level = level or Level.LOCAL
         found, tickets = content_bytes(content), self.tickets
         due = tickets is not None and tickets.is_due(found)

@@ -305,6 +305,8 @@ def _is_believed(signer: str, known: Iterable[Known], trusts_cluster: bool) -> b
 
 
 def _cure(who: str, command: str) -> str:
+    """Return the start of a refusal. The command stands before the details, because an agent's
+    report cuts a long message."""
     return f"{UNTRUSTED}: to admit it, {who} runs `{command}`"
 
 

@@ -12,8 +12,15 @@ from tracker_raft.client.calls.arguments import OMITTED, narrowing
 from tracker_raft.client.calls.pages import check_advance, pages
 from tracker_raft.client.decoding import decode_key, read_key, read_reply, sent_as
 from tracker_raft.client.features import Feature
-from tracker_raft.client.references import Reference, check_prefix, reference_of
+from tracker_raft.client.references import (
+    Reference,
+    check_prefix,
+    check_same,
+    current_reference,
+    reference_of,
+)
 from tracker_raft.client.transport.call import Reply
+from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.errors import NotFound
 from tracker_raft.fleet.client.calls.placements import ordered_selector
 from tracker_raft.fleet.client.results import AgentRecord, RolloutHost
@@ -144,6 +151,8 @@ class CopyCalls:
     version 4: until all trackers run release 0.3.0, writes are refused."""
 
     call: Callable[..., Reply]
+    lookup: Callable[..., FileRecord]
+    _deadline: Callable[[Duration | None], Deadline]
     agents: Callable[..., Iterator[AgentRecord]]
 
     def keep(
@@ -189,7 +198,7 @@ class CopyCalls:
         Example:
             >>> kept = client.keep("models/a@v3", 3, on={"zone": "a"})
         """
-        name = reference_of(name)
+        name, deadline_s = current_reference(self, name, deadline_s)
         selector = ordered_selector(narrowing("on", on, "for any agents"))
         operation = commands.KeepVersion(name, copies, selector, apart, or_fewer, check, inherited)
         return read_reply(operation, self.call(operation, deadline_s=deadline_s), VersionCopies)
@@ -213,9 +222,10 @@ class CopyCalls:
         Example:
             >>> print(client.copies("models/a@stable"))
         """
-        name = reference_of(name)
-        operation = commands.ReadCopies(name)
-        return read_reply(operation, self.call(operation, deadline_s=deadline_s), VersionCopies)
+        operation = commands.ReadCopies(reference_of(name))
+        found = read_reply(operation, self.call(operation, deadline_s=deadline_s), VersionCopies)
+        check_same(name, found.file)
+        return found
 
     def missing_copies(
         self, prefix: str = "", *, deadline_s: Duration | None = None

@@ -13,7 +13,7 @@ from tracker_raft.client.calls.pages import pages
 from tracker_raft.client.calls.swarm import learn_tickets
 from tracker_raft.client.decoding import decode, decode_key, read_reply
 from tracker_raft.client.features import META_FEATURE, Feature, is_too_old, supports
-from tracker_raft.client.references import Reference, reference_of
+from tracker_raft.client.references import Reference, current_reference
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Clock, Deadline
 from tracker_raft.client.transport.requester import Requester
@@ -148,7 +148,7 @@ class PlacementCalls:
         Example:
             >>> placed = client.place("models/a@stable", on={"gpu": "h200"}, ttl_s="7d")
         """
-        given = reference_of(name)
+        given, deadline_s = current_reference(self, name, deadline_s)
         name = placed_name(given)
         if at_once is not None and is_image(name):
             raise BadRequest(f"hosts do not switch to an image; place {given} without at_once")
@@ -234,7 +234,7 @@ class PlacementCalls:
         Example:
             >>> client.unplace("models/a@stable", on={"gpu": "h200"})
         """
-        given = reference_of(name)
+        given, deadline_s = current_reference(self, name, deadline_s)
         name = placed_name(given)
         if on == "" and on is not OMITTED:
             placed = self.placements(name.partition("@")[0], deadline_s=deadline_s)
@@ -313,7 +313,7 @@ class PlacementCalls:
         Example:
             >>> print(client.rollout("models/a@stable").is_complete)
         """
-        name = placed_name(reference_of(name))
+        name = placed_name(current_reference(self, name, deadline_s)[0])
         call = partial(self.call, deadline_s=deadline_s)
         make = partial(commands.ReadRollout, name, limit=PAGE)
         hosts: list[RolloutHost] = []

@@ -9,12 +9,12 @@ from tracker_raft.client.calls.arguments import LevelOrWord
 from tracker_raft.client.calls.pages import pages
 from tracker_raft.client.decoding import decode_key
 from tracker_raft.client.features import if_supported
-from tracker_raft.client.references import Reference, reference_of
+from tracker_raft.client.references import Reference, current_reference
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.fleet.client.release import Release
 from tracker_raft.fleet.protocol.releases import ReadReleases
-from tracker_raft.protocol.commands import Level, Operation, split_reference
+from tracker_raft.protocol.commands import FileRecord, Level, Operation, split_reference
 from tracker_raft.support.arguments import Duration
 from tracker_raft.support.system.late_imports import LATE_IMPORT
 
@@ -23,7 +23,8 @@ class ReleaseCalls:
     """The methods of :class:`~tracker_raft.client.TrackerClient` that list releases."""
 
     call: Callable[..., Reply]
-    _deadline: Callable[..., Deadline]
+    lookup: Callable[..., FileRecord]
+    _deadline: Callable[[Duration | None], Deadline]
 
     def releases(
         self,
@@ -54,7 +55,8 @@ class ReleaseCalls:
             >>> for reference, releases in client.releases("models/a").items():
             ...     print(reference, [(one.version, one.state) for one in releases])
         """
-        if "://" in (name := reference_of(name)):
+        name, deadline_s = current_reference(self, name, deadline_s)
+        if "://" in name:
             with LATE_IMPORT:
                 from tracker_raft.origins.protocol.placed_repos import placed_name
             name = placed_name(name)

@@ -9,9 +9,10 @@ from typing import TYPE_CHECKING, Final
 
 from tracker_raft.client.decoding import read_key
 from tracker_raft.client.features import if_supported
-from tracker_raft.client.references import Reference, reference_of
+from tracker_raft.client.references import Reference, current_reference
 from tracker_raft.client.results import PeerPage, Published, Tagged
 from tracker_raft.client.transport.call import Reply
+from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.errors import (
     Conflict,
     Contended,
@@ -44,6 +45,7 @@ class SteeringCalls:
     rollout. They need cluster version 6."""
 
     call: Callable[..., Reply]
+    _deadline: Callable[[Duration | None], Deadline]
     copies: Callable[..., VersionCopies]
     keep: Callable[..., VersionCopies]
     lookup: Callable[..., FileRecord]
@@ -81,7 +83,8 @@ class SteeringCalls:
         Example:
             >>> agents = client.skip_host("models/a@stable", "gpu3")
         """
-        name = placed_name(reference_of(name))
+        name, deadline_s = current_reference(self, name, deadline_s)
+        name = placed_name(name)
         operation = commands.SkipHost(name, host)
         with if_supported():
             reply = self.call(operation, deadline_s=deadline_s)
@@ -131,7 +134,8 @@ class SteeringCalls:
         """
         with LATE_IMPORT:
             from tracker_raft.fleet.client import undo  # few programs undo a rollout
-        name = placed_name(reference_of(name))
+        name, deadline_s = current_reference(self, name, deadline_s)
+        name = placed_name(name)
         undo.check_movable(name)
         if version is not None:
             check_int("version", version, 1, VERSION_MAX)

@@ -8,14 +8,16 @@ from functools import partial
 from tracker_raft.client.calls.pages import pages
 from tracker_raft.client.decoding import read_key
 from tracker_raft.client.features import if_supported
-from tracker_raft.client.references import Reference, reference_of
+from tracker_raft.client.references import Reference, current_reference
 from tracker_raft.client.transport.call import Reply
+from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.fleet.client.results import Switches, Turn, turn_of
 from tracker_raft.fleet.protocol.agents import MESSAGE_BYTES_MAX
 from tracker_raft.fleet.protocol.presence import NO_WORKERS, ServerReport
 from tracker_raft.fleet.protocol.turns import TurnStep, turns_too_early
 from tracker_raft.origins.protocol.placed_repos import placed_name
 from tracker_raft.protocol import commands
+from tracker_raft.protocol.commands import FileRecord
 from tracker_raft.support.arguments import (
     Duration,
 )
@@ -26,6 +28,8 @@ class TurnCalls:
     version 5."""
 
     call: Callable[..., Reply]
+    lookup: Callable[..., FileRecord]
+    _deadline: Callable[[Duration | None], Deadline]
 
     def report_turn(
         self,
@@ -110,7 +114,8 @@ class TurnCalls:
         Example:
             >>> hosts = client.retry_rollout("models/a@stable")
         """
-        name = placed_name(reference_of(name))
+        name, deadline_s = current_reference(self, name, deadline_s)
+        name = placed_name(name)
         operation = commands.RetryRollout(name)
         with if_supported():
             reply = self.call(operation, deadline_s=deadline_s)
