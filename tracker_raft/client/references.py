@@ -84,8 +84,11 @@ def check_current(
 class Lookups(Protocol):
     """The part of a client that :func:`current_reference` uses."""
 
-    lookup: Callable[..., FileRecord]
-    _deadline: Callable[[Duration | None], Deadline]
+    @property
+    def lookup(self) -> Callable[..., FileRecord]: ...
+
+    @property
+    def _deadline(self) -> Callable[[Duration | None], Deadline]: ...
 
 
 def current_reference(
