@@ -23,7 +23,16 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 from peer import Fetched, Peer
-from tracker_raft import FileRecord, NotFound, P2PError, Refused, TrackerNode, Unavailable
+from tracker_raft import (
+    Conflict,
+    FileRecord,
+    Forbidden,
+    NotFound,
+    P2PError,
+    Refused,
+    TrackerNode,
+    Unavailable,
+)
 
 
 class Instance:
@@ -106,11 +115,13 @@ class Handler(BaseHTTPRequestHandler):
                 body = self.instance.download(name)
             else:
                 self.instance.node.wait_ready(1)
-        except Unavailable as error:  # nothing happened, and a repeat may work
+        except Unavailable as error:  # no download gets this upload, and a repeat may work
             status, body = 503, str(error).encode()
-        except Refused as error:  # nothing happened
-            status, body = 404 if isinstance(error, NotFound) else 400, str(error).encode()
-        except P2PError as error:  # an upload may have happened
+        except Refused as error:  # no download gets this upload
+            statuses = {NotFound: 404, Conflict: 409, Forbidden: 403, Refused: 400}
+            status = next(statuses[kind] for kind in statuses if isinstance(error, kind))
+            body = str(error).encode()
+        except P2PError as error:  # the upload may have been confirmed
             status, body = 500, str(error).encode()
         self.send_response(status)
         self.send_header("Content-Length", str(len(body)))

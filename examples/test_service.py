@@ -2,6 +2,7 @@
 
 import json
 import os
+import signal
 import socket
 import subprocess
 import sys
@@ -9,7 +10,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, closing
+from contextlib import ExitStack, closing, contextmanager
 from http.client import HTTPConnection, HTTPException
 from pathlib import Path
 from typing import TypeVar
@@ -72,6 +73,14 @@ class Service:
             self.processes[me].kill()  # SIGKILL
         for me in ids:
             self.processes.pop(me).wait()
+
+    @contextmanager
+    def paused(self, me: str) -> Iterator[None]:
+        self.processes[me].send_signal(signal.SIGSTOP)
+        try:
+            yield
+        finally:
+            self.processes[me].send_signal(signal.SIGCONT)
 
     def leader(self) -> str:
         endpoints = list(self.config["listen"].values())
@@ -144,6 +153,10 @@ def test_no_confirmed_upload_is_lost(service: Service) -> None:
                     service.kill(leader)
                     wait_for_uploads()  # the other two go on
                     service.start(leader)
+            leader = service.leader()
+            with history.fault(f"pause {leader}"), service.paused(leader):
+                wait_for_uploads()
+            wait_for_uploads()
         finally:
             done.set()
         list(users)  # raises their errors

@@ -72,6 +72,7 @@ def service_of_the_guide():
     """The two files that a reader of docs/embedding.md puts together."""
     page = (ROOT / "docs/embedding.md").read_text(encoding="utf-8")
     blocks = re.findall(r"^```(py|python)\n(.*?)^```$", page, re.MULTILINE | re.DOTALL)
+    blocks = [one for one in blocks if "FastAPI" not in one[1]]
     (instance,) = [code for _, code in blocks if "class Instance" in code]
     handler, main, *test = [code for language, code in blocks if language == "py"]
     return {"service.py": [instance, handler, main], "test_service.py": test}
@@ -80,7 +81,8 @@ def service_of_the_guide():
 @pytest.mark.parametrize("name", ["service.py", "test_service.py"])
 def test_the_guide_to_embedding_has_the_whole_service_and_its_test(name):
     def code(text):
-        lines = re.sub(r'\A""".*?"""', "", text, flags=re.DOTALL).splitlines()
+        unwanted = r'\A""".*?"""| import \(.*?\)'
+        lines = re.sub(unwanted, "", text, flags=re.DOTALL).splitlines()
         return [line for line in lines if line and not line.startswith(("import ", "from "))]
 
     example = (EXAMPLES / name).read_text(encoding="utf-8")
@@ -88,7 +90,7 @@ def test_the_guide_to_embedding_has_the_whole_service_and_its_test(name):
 
 
 @pytest.mark.full
-@pytest.mark.seconds(60)
+@pytest.mark.seconds(120)
 def test_the_service_of_the_guide_passes_its_chaos_test(own_machine, monkeypatch):
     """The developer's own settings would fail every instance, if the test did not hide them."""
     for name, blocks in service_of_the_guide().items():

@@ -8,7 +8,7 @@ import pytest
 from processes import python
 
 import tracker_raft
-from tracker_raft import OutcomeUnknown, TrackerClient
+from tracker_raft import Conflict, OutcomeUnknown, TrackerClient
 
 DOCS = Path(__file__).parents[2] / "docs"
 TEXT = (DOCS / "library.md").read_text(encoding="utf-8").partition("\n## asyncio\n")[0]
@@ -28,15 +28,18 @@ def test_the_examples_run_in_order_from_an_empty_home(own_machine, monkeypatch):
 
 @pytest.mark.parametrize("happened", [True, False])
 def test_the_example_finds_out_whether_a_write_without_a_reply_happened(happened):
-    def tag(name, tag, version):
-        raise OutcomeUnknown("the reply was lost")
+    errors = [Conflict("the tag has moved"), OutcomeUnknown("the reply was lost")]
 
-    record = SimpleNamespace(version=2 if happened else 1)
+    def tag(name, tag, version, expected):
+        raise errors.pop()
+
+    record = SimpleNamespace(version=2 if happened else 3)
     client = SimpleNamespace(tag=tag, lookup={"models/a@stable": record}.get)
-    names = {"client": client, "OutcomeUnknown": OutcomeUnknown}
-    (example,) = [one for one in EXAMPLES if "def promote" in one]
+    names = {"client": client, "Conflict": Conflict}
+    blocks = (DOCS / "names.md").read_text(encoding="utf-8").split("```python\n")
+    (example,) = [one for one in blocks if "def move" in one]
     exec(example.partition("\nassert ")[0], names)
-    assert names["promote"](2) is happened
+    assert names["move"](1, 2) is happened
 
 
 def test_help_leads_with_the_same_calls_for_the_package_and_the_client():

@@ -1,6 +1,13 @@
 """docs/sharing.md and docs/embedding.md: their examples run in order, from an empty home."""
 
+import json
+import os
 import re
+import subprocess
+import sys
+import time
+from contextlib import closing, suppress
+from http.client import HTTPConnection
 from pathlib import Path
 
 import pytest
@@ -8,6 +15,7 @@ from ports import free_pair
 from processes import python
 
 from peer.transfer.watching.left_out import DESKTOPS_DIRECTORIES, DESKTOPS_FILES, EDITORS_FILES
+from tracker_raft import TrackerNode, new_secret
 
 DOCS = Path(__file__).parents[2] / "docs"
 
@@ -24,6 +32,44 @@ def run_page(page, home, monkeypatch):
 @pytest.mark.full
 def test_the_guide_to_embedding_runs(own_machine, monkeypatch):
     assert run_page("embedding.md", own_machine, monkeypatch) == "leader\n"
+
+
+@pytest.mark.full
+@pytest.mark.seconds(60)
+def test_the_fastapi_example_answers_and_ends_cleanly_when_it_is_removed(own_machine):
+    pytest.importorskip("fastapi")
+    pytest.importorskip("uvicorn")
+    text = (DOCS / "embedding.md").read_text(encoding="utf-8").partition("### With FastAPI")[2]
+    (own_machine / "app.py").write_text(text.partition("```py\n")[2].partition("```")[0])
+    ports, web, secret = {me: free_pair() for me in "abc"}, free_pair(), new_secret()
+    members = {me: f"127.0.0.1:{port + 1}" for me, port in ports.items()}
+
+    def arguments(me):
+        own = {"data_dir": str(own_machine / me), "listen": f"127.0.0.1:{ports[me]}"}
+        return own | {"members": members, "secret": secret, "http": "off"}
+
+    def names():
+        with suppress(ConnectionError), closing(HTTPConnection("127.0.0.1", web)) as connection:
+            connection.request("GET", "/names")
+            return connection.getresponse().read()
+        return None
+
+    env = os.environ | {"ID": "c", "TRACKER": json.dumps(arguments("c"))}
+    command = [sys.executable, "-m", "uvicorn", "app:app", "--port", str(web)]
+    with (
+        TrackerNode("a", **arguments("a")) as node,
+        TrackerNode("b", **arguments("b")),
+        subprocess.Popen(command, cwd=own_machine, env=env, stderr=subprocess.PIPE) as server,
+    ):
+        try:
+            node.wait_ready(50)
+            while (found := names()) is None and server.poll() is None:
+                time.sleep(0.05)
+            assert found == b"[]"
+            node.client.remove_node("c")
+            assert b"Application shutdown complete" in server.communicate(timeout=50)[1]
+        finally:
+            server.kill()
 
 
 @pytest.mark.full
