@@ -71,6 +71,9 @@ def test_invite_join_list_and_revoke(
     revoked = p2p("revoke", "ann", *founded)
     assert revoked.stdout == f"revoked publisher ann ({ann['key'][:16]})\n"
     assert "revoked" in p2p(*ASK).stderr
+    unused = p2p("invite", *founded).stdout
+    wait_until(lambda: "that key was revoked" in p2p("join", unused).stdout, "join says so")
+    assert p2p("join", unused).returncode == 0
     assert p2p("revoke", "ann", *founded).returncode == 2  # there is no valid one any more
 
     audited = p2p("audit", "--since", "1h", *founded).stdout
@@ -218,7 +221,9 @@ def test_a_team_gets_its_namespace(founded: list[str], p2p: Command, own_machine
 
     (owner,) = json.loads(p2p("namespace", "show", "models", "--json").stdout)["members"]
     assert (owner["name"], owner["role"]) == ("ann", "owner")
-    assert "is publisher of" in p2p("namespace", "grant", "models", "n1").stdout
+    granted = p2p("namespace", "grant", "models", "n1").stdout
+    assert granted.startswith("n1 (") and "is publisher of" in granted
+    assert p2p("namespace", "grant", "models", granted[4:12]).stdout == granted
     assert "has no role in 'models'" in p2p("namespace", "revoke", "models", "n1").stdout
     assert p2p("namespace", "close", "models").returncode == 0
     assert p2p("namespace", "list").stdout.splitlines()[1].split() == ["models", "owner", "closed"]

@@ -64,8 +64,8 @@ def test_who_follows_a_tag_gets_what_it_means_and_nothing_else(own_machine: Path
             assert run("untag", "models/a@next").exit_code == 1
             assert run("retention").output.splitlines() == [
                 "versions  up to 16 of each name",
-                "unseeded  shown never",
-                "unseeded  removed never",
+                "unseeded  versions that no peer serves are never marked",
+                "unseeded  versions that no peer serves are never removed",
             ]
             assert "the newest 2 of each name" in run("retention", "--versions", 2).output
             assert (

@@ -139,7 +139,7 @@ def test_what_an_old_backup_lacks_the_last_node_has(p2p: Command, tmp_path: Path
     shutil.copytree(data / "n1", alone)
     done = p2p("recover", "--force", alone, "--cluster", "rescued")
     assert done.returncode == 0, done.stderr
-    assert "node --id n1" in done.stdout and "--cluster rescued" in done.stdout
+    assert "node --id n1" in done.stdout and "--cluster rescued --listen HOST:PORT" in done.stdout
     layout = Layout("rescued", "", (place,))
     with (
         node(layout, "n1", alone, "rescued"),
@@ -152,6 +152,7 @@ def test_what_an_old_backup_lacks_the_last_node_has(p2p: Command, tmp_path: Path
         *("--cluster", "rescued-2"),
     )
     assert made.returncode == 0, made.stderr
+    assert "--cluster rescued-2 --listen HOST:PORT" in made.stdout
     assert "m2: good: created for cluster rescued-2" in p2p("verify", tmp_path / "m2").stdout
 
 

@@ -109,10 +109,13 @@ def test_running_hosts_carry_on_with_a_restored_node(team, p2p):
     team.run("op", "save-authorities", "keys", "--data-dir", "n1")
 
     restore = "restore", "a.backup", "--data-dir", "new", "--one-node", "--cluster", "b"
-    assert "are valid again" in team.run("op", *restore, "--authorities", "keys").stderr
+    advice = team.run("op", *restore, "--authorities", "keys").stderr
+    assert "are valid again" in advice
+    assert advice.index("share --replace") < advice.index("if you run agents: push")
     with team.running("new", "node", "--data-dir", "new", "--cluster", "b", *listen):
         serves("new")
-        assert "v2 was there before" in team.run("gpu", "get", STABLE, fails=True).stderr
+        refusal = team.run("gpu", "get", STABLE, fails=True).stderr
+        assert "v2 was there before" in refusal and "untag it and tag it again" in refusal
         wait_until(has_copy, "the agent has reported its copies, which it does after it has joined")
         team.push("two")
         team.run("ann", "rollout", STABLE, "--wait", "--timeout", "120s")

@@ -25,8 +25,9 @@ from tracker_raft.client.calls.users import invited_by, joined_like, keys_of
 from tracker_raft.client.trust.joining import Joined
 from tracker_raft.client.trust.this_user import join_as_user
 from tracker_raft.config import ID_RULE, NODE_ID, Address, MachineLimits
-from tracker_raft.errors import BadRequest, Conflict, LocalError
+from tracker_raft.errors import BadRequest, Conflict, Forbidden, LocalError, P2PError
 from tracker_raft.fleet.cli.host_keys import HostKeys
+from tracker_raft.identity.credentials import Credentials
 from tracker_raft.identity.join_line import ADDRESSES_MAX, TEXT_CHARS_MAX, JoinLine, secret_in
 from tracker_raft.identity.signer_trust import SignerTrust
 from tracker_raft.protocol.access import TOKEN_TTL_MAX_MS, AccessRole
@@ -47,6 +48,9 @@ MAY = {
 }
 ID_CHARS_MIN = 8
 """The fewest leading digits of an id that ``revoke`` accepts."""
+REVOKED_S = 1.0
+"""How long a repeated ``join`` waits to hear whether its key is revoked. It delays a boot without
+trackers."""
 
 
 @click.command(
@@ -197,6 +201,13 @@ def join(line: str, name: str | None, replace: bool) -> None:
     except Conflict as error:
         raise click.UsageError(error.message) from None
     who = f"{joined.principal.name}, to {MAY[joined.principal.role]}"
+    if how in (Joined.ALREADY, Joined.MOVED) and _is_revoked(joined):
+        # No error and no new key: a service runs this at every start, with the token that it has.
+        echo(
+            f"already joined as {joined.principal.name}, but that key was revoked, so the trackers "
+            f"refuse it; the token was not used. To join with a new key, add --replace"
+        )
+        return
     if how is Joined.ALREADY:
         echo(
             f"already joined as {who}; the token was not used. To change your role or name, or "
@@ -223,6 +234,16 @@ def join(line: str, name: str | None, replace: bool) -> None:
         echo("this host accepts every publisher whom the cluster admits", err=True)
     if how is Joined.REPLACED:
         echo("the old key was revoked or forgotten, so its roles in namespaces are gone", err=True)
+
+
+def _is_revoked(own: Credentials) -> bool:
+    """Whether a tracker says that the key of ``own`` is revoked. False if none answers soon."""
+    try:
+        with TrackerClient(own.trackers(), identity=own) as client:
+            client.status(deadline_s=REVOKED_S)
+    except P2PError as error:
+        return isinstance(error, Forbidden) and "was revoked" in error.message
+    return False
 
 
 def _typed_line() -> str:

@@ -229,10 +229,12 @@ def _one_backup(ctx: click.Context, param: click.Parameter, file: Path) -> Path:
     Examples:
       p2p-cluster restore trackers.backup --data-dir ./restored
       p2p-cluster up 3 --data-dir ./restored
+
     \b
     On the machine of the first tracker, which the others then join:
       p2p-cluster restore trackers.backup --data-dir /var/lib/p2p/n1 --one-node --cluster p2p-b \\
           --authorities cluster.authorities --id n1
+
     \b
     Without identity, on each of three machines:
       p2p-cluster restore trackers.backup --data-dir /var/lib/p2p/n1 --one-node --cluster p2p-b
@@ -324,7 +326,11 @@ def restore(
     )
     if one_node:
         own = f" --id {node}" if authorities else ""
-        echo(f"start it with '{APP} node --data-dir {data_dir}{own} --cluster {cluster} ...'")
+        echo(
+            f"start it with '{APP} node --data-dir {shlex.quote(str(data_dir))}{own} --cluster "
+            f"{cluster} --listen HOST:PORT'. Give the address and the other options that the old "
+            f"tracker had"
+        )
     else:
         echo(f"start it with '{APP} up {len(made.nodes)} --data-dir {data_dir}'")
     _explain(made)
@@ -357,9 +363,10 @@ def _explain(made: Restored) -> None:
             f"keys that you revoked since {made.head.made} are valid again: repeat '{APP} revoke'",
             "keys admitted since then work, but lack their roles in namespaces: grant them again",
             "versions and tags from after the backup are lost, and hosts that saw them refuse the "
-            "older ones: push those versions again, or untag and tag the older ones",
-            f"stores keep the files of those versions only while they have room: run '{APP} store "
-            f"pin ID' for any that you cannot push again",
+            "older ones: publish those versions again with 'share --replace', and move those tags "
+            "again, or untag and tag them. Then restart the subscribers and shares that have ended",
+            f"if you run agents: push those versions again. Stores keep their files only while "
+            f"they have room, so run '{APP} store pin ID' for any that you cannot push again",
             f"keep the old trackers stopped; if one may come back, run '{APP} rotate-ca --now' "
             f"once the hosts are here, and save the authorities again",
         ]
@@ -372,7 +379,7 @@ def _explain(made: Restored) -> None:
             f"2. on this machine, invite each host and user: {APP} invite --as ROLE --data-dir "
             f"{shlex.quote(str(made.directory))}",
             f"3. on each of their machines, run '{APP} join --replace TOKEN', then restart the "
-            f"agent and other programs",
+            f"programs, and the agent if there is one",
             f"4. publishers have new keys: grant their roles again ({APP} namespace grant); a host "
             f"that refuses a new signer prints the command that admits it",
         ]

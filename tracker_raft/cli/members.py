@@ -130,9 +130,12 @@ def remove_node(node: str, timeout_s: float, trackers: str | None, as_json: bool
     help="""\
     Add a new tracker, wait until it votes, then remove NODE, whether it runs or not.
 
-    The cluster keeps its fault tolerance throughout. ID and HOST:PORT are as for
-    'add-node'. After an interruption, run the same command again, with the ID of the new node if it
-    was started.
+    The cluster keeps its fault tolerance throughout. But if the new tracker has the same id as
+    NODE, as after a lost disk, NODE is removed first, and the cluster has one voter less until the
+    new one votes.
+
+    ID and HOST:PORT are as for 'add-node'. After an interruption, run the same command again, with
+    the ID of the new node if it was started.
 
     \b
     Examples:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import asdict
 from typing import Any, TypeVar
 
@@ -14,7 +15,7 @@ from tracker_raft.cli.publishers import signed_by_option
 from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.client import RequestedRole, TrackerClient
 from tracker_raft.client.trust.listing import is_key
-from tracker_raft.errors import BadRequest
+from tracker_raft.errors import BadRequest, P2PError
 from tracker_raft.origins.shared_layers import close_mirror
 from tracker_raft.protocol.commands import NamespaceRole
 from tracker_raft.protocol.operation import ID_CHARS
@@ -94,7 +95,7 @@ def grant(
     a key id, also sign the list of publishers, so that all hosts accept that key."""
     with TrackerClient(settings=cluster_meant(trackers)) as client:
         key = client.grant(name, user, role)
-        echo(f"{user} ({key[:ID_CHARS]}) is {role} of {name!r}")
+        echo(f"{_who(client, name, user, key)} is {role} of {name!r}")
         publishers.after_grant(client, name, user, key, role, signed_by)
 
 
@@ -117,7 +118,17 @@ def give(name: str, user: str, signed_by: Sequence[str], trackers: str | None) -
             change = {"owners": [user], "publishers": [] if own.startswith(user) else [own]}
             publishers.sign_and_show(client, name, signed_by=signed_by, **change)
         key = client.give_namespace(name, user)
-    echo(f"{user} ({key[:ID_CHARS]}) is owner of {name!r}")
+        echo(f"{_who(client, name, user, key)} is owner of {name!r}")
+
+
+def _who(client: TrackerClient, name: str, user: str, key: str) -> str:
+    """Return the user's name with the id of ``key``, which has a role in the namespace ``name``.
+    ``user`` is what was typed: a name, or digits of that id."""
+    if key.startswith(user.lower()):
+        user = ""
+        with suppress(P2PError):  # the role is given, so the command must not fail here
+            user = next((one.name for one in client.namespace_members(name) if one.key == key), "")
+    return f"{user} ({key[:ID_CHARS]})" if user else f"key {key[:ID_CHARS]}"
 
 
 @namespace.command(short_help="Give up your own role.")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from dataclasses import asdict
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -39,7 +40,8 @@ if TYPE_CHECKING:
 @click.option(
     "--force",
     is_flag=True,
-    help="Create the new cluster. Without this option, only report what the directory holds.",
+    help="Create the new cluster. Without this option, only report what the directory holds, "
+    "and exit with status 1.",
 )
 @click.option(
     "--node", metavar="NODE", help="Recover from this node. Default: the one with the newest log."
@@ -100,9 +102,14 @@ def _next_steps(data_dir: Path, done: RecoveredCluster) -> list[str]:
         lines.append(f"start it with '{APP} up {len(done.nodes)} --data-dir {data_dir}'")
     else:
         lines.append(
-            f"start it alone with '{APP} node --id {done.evidence.node} --data-dir {data_dir} "
-            f"--cluster {done.cluster}' and take a backup; 'restore --one-node' creates the other "
-            f"nodes from it"
+            f"start it alone with '{APP} node --id {done.evidence.node} --data-dir "
+            f"{shlex.quote(str(data_dir))} --cluster {done.cluster} --listen HOST:PORT'. Give the "
+            f"address that it had, and leave out --join and the other trackers' --member"
+        )
+        lines.append(
+            f"then add trackers with empty directories. With an identity, they join with a token "
+            f"from '{APP} invite --as tracker', and the keys of the lost trackers stay valid until "
+            f"you run '{APP} rotate-ca --now'"
         )
         lines.append(
             "if the trackers have a secret, instead empty the other directories, and start all as "

@@ -93,8 +93,8 @@ def retention(
         return
     most = f"the newest {kept.versions_kept} of each name, and tagged ones"
     echo(f"versions  {most if kept.versions_kept else f'up to {VERSIONS_KEPT_MAX} of each name'}")
-    echo(f"unseeded  shown {_after(kept.unseeded_after_s)}")
-    echo(f"unseeded  removed {_after(kept.remove_unseeded_after_s)}")
+    echo(f"unseeded  {_after('marked', kept.unseeded_after_s)}")
+    echo(f"unseeded  {_after('removed', kept.remove_unseeded_after_s)}")
     if kept.dropped:
         echo(f"dropped   {', '.join(kept.dropped)}")
     if kept.drops_more:
@@ -115,5 +115,6 @@ def _either(option: str, value: float | None, former: float | None) -> float | N
     return former
 
 
-def _after(seconds: float) -> str:
-    return f"after {seconds:.12g} s" if seconds else "never"
+def _after(done: str, seconds: float) -> str:
+    when = f"{done} after {seconds:.12g} s" if seconds else f"never {done}"
+    return f"versions that no peer serves are {when}"

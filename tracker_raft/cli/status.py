@@ -24,6 +24,7 @@ from tracker_raft.cli.target import attach
 from tracker_raft.cli.trackers_here import advice, trackers_here
 from tracker_raft.client import TrackerClient
 from tracker_raft.client.calls.authorities import authority_state
+from tracker_raft.client.calls.membership import LAG_MAX
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.cluster import status as cluster_status
 from tracker_raft.cluster.status import NodeReport, leader_of
@@ -137,9 +138,11 @@ def _show(reports: list[NodeReport], silent: Mapping[str, str]) -> None:
         echo(f"last backup: {duration(max(0.0, time.time() - made_s))} ago")
     for node, why in cluster_status.degraded(reports).items():
         echo(with_typed_options(f"degraded: {node} {why}"))
+    explained = {report.node for report in reports if report.role == "refused"}  # just above
     for report in reports:
         for other, reason in (report.get("refused") or {}).items():
-            echo(f"{report.node} is not connected to {other}: {reason}")
+            if explained.isdisjoint((report.node, other)):
+                echo(f"{report.node} is not connected to {other}: {reason}")
         if (clients := report.get("clients_max") or CLIENTS_MAX) < CLIENTS_MAX:
             limit = report.get("open_files_max")
             echo(f"{report.node} serves at most {clients} clients: its open file limit is {limit}")
@@ -248,7 +251,7 @@ def _cell(report: NodeReport, column: str, lag: int | None) -> str:
     if column == "role":
         return str(report.role) if report.reachable else report.condition
     if column == "lag":
-        return "-" if lag is None else str(lag)
+        return "-" if lag is None or lag >= LAG_MAX else str(lag)
     if column == "heard" and report.get("leader_silent_ms") is not None:
         return f"{report.get('leader_silent_ms')} ms"
     if column == "log" and report.get("log_bytes") is not None:

@@ -114,8 +114,8 @@ zone."""
 TROUBLES_SHOWN_MAX = 5
 LISTEN = "with --insecure, peers behind a router could connect to this machine"
 NO_PEER = (
-    "the trackers know no peer that has these files. Start the agent of a host that keeps them, "
-    "or push or share them again"
+    "the trackers know no peer that has these files. Share them again; 'follow --seed' keeps them "
+    "served. If you run agents, start one that has them, or push them again"
 )
 
 

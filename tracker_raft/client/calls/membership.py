@@ -48,6 +48,9 @@ LAST_ATTEMPT_S = 0.25
 """No further attempt begins with less time, because one without a reply leaves a doubt."""
 NOTICE_S = 3.0
 """How long a new tracker may take to notice that the cluster does not have it as a member."""
+LAG_MAX = 2**36
+"""A restore or a recovery makes the log's index jump by at least this much. So a tracker that seems
+to lag that far has nothing of the new log yet, and the difference counts no entries."""
 
 Progress = Callable[[str], object]
 
@@ -260,6 +263,10 @@ def _revoke_former_keys(
                 report(f"the key of the old {one.name} is revoked")
 
 
+def _lag_text(behind: int | None) -> str:
+    return "catching up" if behind is None or behind >= LAG_MAX else f"{behind} entries behind"
+
+
 def _add(requester: Requester, address: Address, deadline: Deadline, report: Progress) -> str:
     try:
         status = _status(requester, address, deadline)
@@ -296,12 +303,12 @@ def _add(requester: Requester, address: Address, deadline: Deadline, report: Pro
         if member is not None and member.votes:
             report(f"{node} votes")
             return node
-        if member is not None and member.behind != shown:
-            shown = member.behind
-            report(f"{node} is {shown} entries behind")
+        if member is not None and _lag_text(member.behind) != shown:
+            shown = _lag_text(member.behind)
+            report(f"{node} is {shown}")
         if deadline.left_s() <= PAUSE_S:
             raise Unavailable(
-                f"{node} was added as a learner and does not vote yet ({shown} entries behind). It "
-                f"will vote once it has caught up. 'remove-node {node}' undoes this"
+                f"{node} was added as a learner and does not vote yet ({shown or _lag_text(None)})."
+                f" It will vote once it has caught up. 'remove-node {node}' undoes this"
             )
         requester.pause(PAUSE_S)

@@ -240,11 +240,13 @@ def judge(
             raise _refusal(f"{reference} v{record.version} is not signed; expected: {expected}")
         is_newest_due = reference == asked and not earlier
         if before and now and is_newest_due and now.time_ms < before.time_ms:
+            cure = "share a new version"
+            if isinstance(wanted, str):
+                cure = "move the tag to a new version, or untag it and tag it again"
             raise _refusal(
                 f"{asked} is v{record.version}, but v{before.version} was there before and is "
-                f"signed later; its publisher can push a new version, or untag it and tag it "
-                f"again. A tracker is serving an old version, or the newer version was removed, "
-                f"for example by a restore"
+                f"signed later; its publisher can {cure}. A tracker is serving an old version, or "
+                f"the newer version was removed, for example by a restore"
             )
     given = [one for one in found if any(map(one.signer.startswith, keys))]
     accepted = [one._replace(time_ms=0, version=0, reference=space) for one in given]

@@ -72,11 +72,15 @@ def judge_copies(
     if left := [one for one in without if one not in by_version]:
         push = quoted_command("push", "PATH", "--name", _to_type(left))
         remove = quoted_command("rm", _to_type(left))
-        advice = f"Store it on agents with {push}, or remove it with {remove}"
+        share = quoted_command("share", "PATH", "--name", _to_type(left))
+        advice = (
+            f"Serve it again with {share}, or remove it with {remove}. If you run agents, {push} "
+            f"stores it on them"
+        )
         yield warning("copies", f"nobody has {first_few(left)}", "a peer that serves it", advice)
     if not short and not without:
         names = f"each of the first {CONTENTS_MAX} names" if is_partial else "each name"
-        yield ok("copies", f"no copy is missing, and {names} is served")
+        yield ok("copies", f"no copy is missing, and the newest version of {names} is served")
 
 
 def judge_late(hosts: Sequence[str]) -> Iterator[Diagnosis]:

@@ -84,6 +84,7 @@ def test_a_seeding_get_warns_when_it_stops_with_the_only_copy(run, shared, monke
     monkeypatch.setattr("peer.cli.served.ServedContents.wait", interrupted)
     result = run("get", "models/a", "--seed")
     assert (result.exit_code, "only copy of models/a@v1" in result.stderr) == (0, is_last)
+    assert ("Share it again; 'follow NAME --seed'" in result.stderr) == is_last
 
 
 def test_get_tells_a_script_what_it_did(run: Run, shared: Peer, tmp_path: Path) -> None:

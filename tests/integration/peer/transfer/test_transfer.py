@@ -308,7 +308,7 @@ def test_no_source_says_what_is_missing(world: World) -> None:
     assert re.search(kept, text)
     world.partials_left = 1
     assert "part at 127.0.0.1" in text
-    with no_source("the trackers know no peer that has these files"):
+    with no_source("the trackers know no peer that has these files. Share them again"):
         world.fetch(bytes(32), limits=limits)
     world.trackers.away = True
     with no_source("trackers: no tracker answered"):

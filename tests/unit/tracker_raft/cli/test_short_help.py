@@ -94,3 +94,20 @@ def test_help_for_an_unknown_command_is_a_usage_error(words, said):
     result = CliRunner().invoke(main, ["help", *words])
     assert result.exit_code == click.UsageError.exit_code
     assert said in result.output
+
+
+def test_no_help_screen_has_a_control_character():
+    """Broken: a mark for click that does not begin a paragraph is printed."""
+
+    def paths(command, *words):
+        yield words
+        for name, one in getattr(command, "commands", {}).items():
+            yield from paths(one, *words, name)
+
+    screens = {words: screen(*words, "--help-all") for words in paths(main)}
+    assert ("namespace", "grant") in screens
+    assert [words for words, text in screens.items() if re.search(r"[\0-\t\v-\x1f]", text)] == []
+
+
+def test_replace_node_says_what_the_same_id_costs():
+    assert "NODE is removed first" in " ".join(screen("replace-node", "--help").split())

@@ -12,10 +12,12 @@ from click.testing import CliRunner
 
 from tracker_raft.cli import status
 from tracker_raft.cli.status import SPARE, certificates, print_nodes, starts_again
+from tracker_raft.client.calls.membership import LAG_MAX, _lag_text
 from tracker_raft.cluster.state import NodePlace
 from tracker_raft.cluster.status import NodeReport
 from tracker_raft.config import Address
 from tracker_raft.errors import NoLeader
+from tracker_raft.raft.startup.bootstrap import ERA_BITS, next_era
 
 ALL = ("node", "role", "pid", "address", "raft", "term", "commit", "applied", "lag", "hash")
 
@@ -170,3 +172,21 @@ def test_stopped_trackers_can_be_started_as_status_says(
     assert starts_again(tmp_path, 3).endswith(": p2p-cluster up 3 --detach")
     other = starts_again(Path("/srv/my data"), 5)
     assert other.endswith(": p2p-cluster up 5 --detach --data-dir '/srv/my data'")
+
+
+def test_a_refused_tracker_is_explained_once(capsys: pytest.CaptureFixture[str]) -> None:
+    """Broken: each pair of trackers repeats the reason, or the lag counts a jump of the index."""
+    why, (n1, n2, n3) = "it is of another cluster", reports()
+    new = {"commit": 2**42, "applied": 2**42, "refused": {"n3": why}}
+    old = {**n2.said, "refused": {"n1": why, "n2": why}}
+    members = [replace(one, said={**one.said, **new}) for one in (n1, n2)]
+    status._show([*members, replace(n3, pid=4003, said=old, shut_out=why)], {})
+    printed = capsys.readouterr().out
+    assert (printed.count(why), str(2**42 - 123456) in printed) == (1, False)
+
+
+def test_a_jump_of_the_index_is_no_lag() -> None:
+    """Broken: a tracker that joins a restored cluster is trillions of entries behind."""
+    assert LAG_MAX == 2**ERA_BITS
+    assert _lag_text(next_era(19, "p2p-b")) == _lag_text(None) == "catching up"
+    assert _lag_text(9) == "9 entries behind"

@@ -71,7 +71,7 @@ def test_an_older_statement_is_refused_as_the_newest_only(user: User) -> None:
     """Broken: a tracker hides a new version, or nobody can fetch an old one on purpose."""
     user.refuses("models/a is v2, but v3 was there before and is signed later", by(ANN, 20, 2))
     user.sees(by(ANN, 20, 2), asked=f"{NAME}@v2")
-    user.refuses("models/a is v2", by(ANN, 20, 2))
+    user.refuses("models/a is v2.* can share a new version[.] A tracker", by(ANN, 20, 2))
     user.sees(by(ANN, 20, 2), by(ANN, 40, 2))  # v3 was removed, and Ann has signed that
     user.refuses("models/a is v3, but v2", by(ANN, 30, 3))
 

@@ -29,7 +29,7 @@ FULL = (
         (
             f"no peer sent anything for 30.0 s: 9 pieces are missing; {PLACE} was not created; "
             f"{NO_PEER}",
-            ("no peer sent anything", "or push or share them again"),
+            ("no peer sent anything", "start one that has them, or push them again"),
         ),
         (
             f"Untrusted signer: to admit it, this host's user runs {TRUST}. m is signed by "
