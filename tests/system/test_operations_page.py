@@ -2,6 +2,7 @@
 
 import os
 import re
+import signal
 import subprocess
 import sys
 from contextlib import ExitStack, suppress
@@ -14,7 +15,7 @@ from waiting import LIMIT_S, wait_until
 
 import tracker_raft
 from peer import Peer
-from tracker_raft import Cluster, Removed, TrackerClient, TrackerNode
+from tracker_raft import Cluster, NotFound, Removed, TrackerClient, TrackerNode
 from tracker_raft.client.trust.joining import join_cluster
 from tracker_raft.identity.join_line import JoinLine
 
@@ -85,36 +86,83 @@ def test_an_operator_runs_the_examples_in_order(own_machine, monkeypatch):
 
 
 @pytest.mark.full
-def test_machines_that_are_thrown_away_publish_with_one_key(own_machine):
-    """Broken: the secret does not unpack, or a run ends before another peer has its files."""
+def test_machines_that_are_thrown_away_publish_nightly_builds(own_machine):
+    """Broken: the secret does not unpack, a tag moves before another peer has the files, or a
+    tagged or recent build is not served."""
 
-    def on_a_new_machine(script, build, **variables):
-        home = own_machine / build
-        (home / "dist").mkdir(parents=True)
-        (home / "dist/app").write_text(build)
+    def start(machine, script, **variables):
+        home = own_machine / machine
+        (home / "dist").mkdir(parents=True, exist_ok=True)
+        (home / "dist/app").write_text(machine)
         path = os.pathsep.join([str(Path(sys.executable).parent), os.environ["PATH"]])
         own = {one: str(home) for one in os.environ if one.startswith(("XDG_", "P2P_STATE"))}
         environment = os.environ | own | variables | {"PATH": path, "TMPDIR": str(home)}
-        return subprocess.Popen(["sh", "-ec", script], cwd=home, env=environment)
+        process = subprocess.Popen(
+            ["sh", "-ec", script], cwd=home, env=environment, start_new_session=True
+        )
+        ends.callback(stop, process)
+        return process
 
-    with Cluster.up(1, data_dir=own_machine / "trackers") as cluster, Peer(cluster) as keeper:
-        token = keeper.client.join_line("publisher")
+    def stop(process):
+        if process.poll() is None:
+            os.killpg(process.pid, signal.SIGTERM)
+        process.wait(LIMIT_S)
+
+    def run(machine, script, **variables):
+        assert start(machine, script, **variables).wait(LIMIT_S) == 0
+
+    def build(number, way):
+        variables = {"CI_IDENTITY": secret, "PROGRAM": publisher, "COMMIT": f"c{number}"}
+        return start(f"build{number}", f"{unpack}\n{way}", **variables)
+
+    def has(folder, number):
+        with suppress(FileNotFoundError):
+            return (own_machine / "keeper" / folder / "app").read_text() == f"build{number}"
+
+    def kept():
+        files = (own_machine / "keeper/kept").glob("[!.]*/app")
+        with suppress(FileNotFoundError):
+            return {one.read_text() for one in files}
+
+    unpack = shell_lines("ci.md", "Use it in each run")
+    publisher, keeper = examples("ci.md")
+    by_shell = shell_lines("ci.md", "Publish before the machine goes away")
+    by_python = 'exec python -c "$PROGRAM"'
+    with (
+        Cluster.up(1, data_dir=own_machine / "trackers") as cluster,
+        Peer(cluster) as user,
+        ExitStack() as ends,
+    ):
+        client, join = user.client, 'p2p-cluster join "$TOKEN"'
         once = shell_lines("ci.md", "Make the identity, once")
-        assert on_a_new_machine(once, "once", TOKEN=token).wait(LIMIT_S) == 0
-        secret = (own_machine / "once/secret.txt").read_text()
-        unpack = shell_lines("ci.md", "Use it in each run")
-        (program,) = examples("ci.md")
-        ways = shell_lines("ci.md", "Publish before the machine goes away"), 'python -c "$PROGRAM"'
-        for version, way in enumerate(ways, 1):
-            build = f"build{version}"
-            run = on_a_new_machine(f"{unpack}\n{way}", build, CI_IDENTITY=secret, PROGRAM=program)
-            wait_until(
-                lambda version=version: any(
-                    one.version == version for one in keeper.client.files()
-                ),
-                "the version is published",
-            )
-            assert run.poll() is None
-            with keeper.fetch("builds/app", own_machine / f"kept{version}", seed=True) as kept:
-                assert run.wait(LIMIT_S) == 0
-                assert (kept.path / "app").read_text() == build
+        run("once", f"{once} > key.txt", TOKEN=client.join_line("publisher"))
+        secret, key = ((own_machine / f"once/{one}.txt").read_text() for one in ("secret", "key"))
+        admit = f"{join}\n{shell_lines('ci.md', 'Admit the key')}"
+        run("owner", admit, TOKEN=client.join_line("publisher"), KEY=key.strip())
+        run("keeper", join, TOKEN=client.join_line("reader"))
+
+        first = build(1, by_shell)
+        wait_until(lambda: [*client.files()], "the version is published")
+        assert first.poll() is None
+        with pytest.raises(NotFound):
+            client.lookup("builds/app@nightly")
+        lines = shell_lines("ci.md", "Keep the builds available").splitlines()
+        newest, *_ = [start("keeper", f"exec {line.removesuffix('&')}") for line in lines]
+        assert first.wait(LIMIT_S) == 0
+        run("owner", "p2p-cluster tag builds/app@nightly stable")
+        wait_until(lambda: has("stable", 1), "the subscriber of the tag has the build")
+        assert build(2, by_python).wait(LIMIT_S) == 0
+        wait_until(lambda: has("nightly", 2), "the tag has moved")
+
+        stop(newest)
+        keeper = keeper.replace("KEEP = 7", "KEEP = 2").replace("sleep(5)", "sleep(0.1)")
+        start("keeper", by_python, PROGRAM=keeper)
+        wait_until(lambda: kept() == {"build1", "build2"}, "the program has both builds")
+        for number in (3, 4):
+            assert build(number, by_shell).wait(LIMIT_S) == 0
+        wait_until(lambda: kept() == {"build3", "build4"}, "it has only the newest two")
+        wait_until(lambda: has("nightly", 4), "the tag has moved again")
+        for which, number in {"stable": 1, "v3": 3, "nightly": 4}.items():
+            fetched = user.fetch(f"builds/app@{which}", own_machine / which)
+            assert (fetched.path / "app").read_text() == f"build{number}"
+        assert [one.meta["commit"] for one in client.versions("builds/app")[:2]] == ["c1", "c2"]
