@@ -61,17 +61,17 @@ class Instance:
         self.client.tag(shared.record, "confirmed")
 
     def download(self, name: str) -> bytes:
-        return self.keep(self.client.lookup(f"uploads/{name}@confirmed")).read_bytes()
+        with self.peer.open(f"uploads/{name}@confirmed") as file:
+            return file.read()
 
-    def keep(self, file: FileRecord) -> Path:
-        """Fetch a version once, and serve it from then on."""
+    def keep(self, file: FileRecord) -> None:
+        """Fetch a version, unless this instance serves it already."""
         path = self.files / str(file.content)
         with self.locks.setdefault(file.content, threading.Lock()):
-            if file.content not in self.kept:
+            if file.content not in self.kept or not self.kept[file.content].is_serving:
                 self.kept[file.content] = self.peer.fetch(
-                    file, path, seed=True, durable=True, stall_timeout_s=5
+                    file, path, seed=True, durable=True, update=True, stall_timeout_s=5
                 )
-        return path
 
     def keep_all(self) -> None:
         """Keep the versions that exist, and then each new one."""
@@ -80,12 +80,12 @@ class Instance:
             try:
                 self.keep(file)
             except P2PError as error:
-                logging.info("cannot keep %s: %s", file.versioned, error)
+                logging.warning("cannot keep %s: %s", file.versioned, error)
 
         with ThreadPoolExecutor(16) as pool:
             while not self.closing.wait(0.1):
                 try:
-                    with self.client.watch("uploads/") as changes:
+                    with self.client.watch("uploads/", idle_s=30) as changes:
                         for file in self.client.files("uploads/"):
                             pool.map(try_to_keep, self.client.versions(file.name))
                         for change in changes:
@@ -110,7 +110,11 @@ class Handler(BaseHTTPRequestHandler):
         name, status, body = self.path[1:], 200, b""
         try:
             if self.command == "PUT":
-                self.instance.upload(name, self.rfile.read(int(self.headers["Content-Length"])))
+                size = self.headers.get("Content-Length", "")
+                data = self.rfile.read(int(size)) if size.isdecimal() else None
+                if data is None or len(data) < int(size):  # the client may have gone
+                    raise Refused("expected a Content-Length, and a body of that length")
+                self.instance.upload(name, data)
             elif name:
                 body = self.instance.download(name)
             else:

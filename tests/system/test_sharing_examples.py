@@ -3,6 +3,7 @@
 import json
 import os
 import re
+import socket
 import subprocess
 import sys
 from contextlib import ExitStack, closing, suppress
@@ -100,3 +101,36 @@ def test_two_people_share_through_three_services_of_which_one_dies(tmp_path):
         (others[1].home / "n3").rename(tmp_path / "moved")
         assert others[1].process.wait(LIMIT_S) == 1
         others[1].says("error: node n3 stopped")
+
+
+def ask(address, method, path, body=None):
+    with closing(HTTPConnection(address, timeout=LIMIT_S)) as connection:
+        connection.request(method, path, body)
+        response = connection.getresponse()
+        return response.status, response.read()
+
+
+@pytest.mark.full
+@pytest.mark.seconds(15)
+def test_the_service_serves_neither_a_cut_upload_nor_a_damaged_file(tmp_path):
+    with ExitStack() as stack:
+        config = {use: addresses() for use in ("listen", "members", "web")}
+        (file := tmp_path / "config.json").write_text(json.dumps(config))
+        secret = new_secret()
+        for node in config["web"]:
+            Program(stack, tmp_path / node, "service.py", node, file, SERVICE_SECRET=secret)
+        wait_until(lambda: all(map(is_ready, config["web"].values())), "all are ready")
+        web = config["web"]["n1"]
+        assert ask(web, "PUT", "/report", b"precious")[0] == 200
+
+        host, port = web.split(":")
+        for head in (b"Content-Length: 4000", b"Transfer-Encoding: chunked"):
+            with socket.create_connection((host, int(port)), LIMIT_S) as cut:
+                cut.sendall(b"PUT /report HTTP/1.1\r\n" + head + b"\r\n\r\nhalf")
+                cut.shutdown(socket.SHUT_WR)
+                assert cut.recv(12).endswith(b" 400")
+        assert ask(web, "GET", "/report") == (200, b"precious")
+
+        (copy,) = (tmp_path / "n1/n1/files").iterdir()
+        copy.write_bytes(b"Xrecious")
+        assert ask(web, "GET", "/report") == (200, b"precious")
