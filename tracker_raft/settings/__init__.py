@@ -31,7 +31,6 @@ from tracker_raft.fleet.switch_settings import (
 from tracker_raft.identity import own_clusters
 from tracker_raft.identity.credentials import DIRECTORY, Credentials
 from tracker_raft.protocol.fields import brief
-from tracker_raft.protocol.roles import AccessRole
 from tracker_raft.support.arguments import (
     check_fields,
     checked,
@@ -182,15 +181,13 @@ class Settings:
         connect without TLS.
 
         A cluster has an identity on all its trackers or on none. Only trackers on this machine are
-        contacted without TLS, unless the credentials list one of them, or are a tracker's and were
-        given by name. A tracker lists a new member only some seconds after that has joined.
+        contacted without TLS, unless the credentials list one of them.
         """
         if self.identity == NO_IDENTITY:
             return None
         found = self.credentials()
         if found is None or not _are_for(found, trackers):
-            is_meant = found and self.identity and found.principal.role is AccessRole.TRACKER
-            return own_clusters.operator_for(trackers) or (found if is_meant else None)
+            return own_clusters.operator_for(trackers)
         if self.identity is None and (listed := found.trackers()):
             # The user's own cluster may listen on the network too.
             unlisted = set(listed).isdisjoint(trackers)

@@ -153,11 +153,3 @@ def test_another_name_of_this_machine_is_no_other_cluster(tmp_path: Path) -> Non
     for listed in ("127.0.0.1:7000", "localhost:7000", "[::1]:7000", "10.0.0.9:7010"):
         assert joined.credentials_for([Address.parse(listed)]) is not None, listed
     assert joined.credentials_for([Address.parse("127.0.0.1:7010")]) is None
-
-
-def test_a_trackers_identity_is_used_for_members_that_it_does_not_list_yet(tmp_path):
-    """Broken: a script with the identity of a new member connects to the others without TLS."""
-    directory = Authorities(tmp_path).credentials(AccessRole.TRACKER, "d").directory
-    credentials.write(directory / credentials.ADDRESSES, b"127.0.0.1:7030\n")
-    found = Settings(identity=str(directory)).credentials_for([Address.parse("127.0.0.1:7010")])
-    assert found is not None and found.directory == directory
