@@ -12,7 +12,6 @@ import inspect
 import os
 import threading
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypedDict, TypeVar, Unpack, cast
 
@@ -458,17 +457,10 @@ def follow(
         ...     print("now at", fetched.version)
         ...     break
     """
-
-    @contextmanager
-    def own_peer() -> Iterator[Peer]:
-        with Peer(**own) as peer:
-            peer._check_followed(name, fresh, offline)
-            yield peer
-
     return follower_for(load, children)(
         reference_of(name),
         dest,
-        own_peer,
+        lambda: Peer(**own),
         cancel,
         signed_by=signed_by,
         fresh=fresh,
