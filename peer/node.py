@@ -13,8 +13,8 @@ import dataclasses
 import os
 import secrets
 import threading
-from collections.abc import Callable, Collection, Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Collection, Sequence
+from contextlib import nullcontext
 from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO, NoReturn, Self
 
@@ -309,7 +309,6 @@ class Peer(FleetCalls, OriginCalls):
             from peer.files.listing import list_path
             from peer.files.selection import Selection
             from peer.transfer.announce.publishing import publish_one, shared_by, version_meant
-        self._check_record(name)
         name = check_new_name(scan.share_name(path)) if name is None else reference_of(name)
         if watch or live:
             with LATE_IMPORT:
@@ -462,6 +461,9 @@ class Peer(FleetCalls, OriginCalls):
         A peer counts once one of the call's requests has seen it with a complete copy, even if it
         leaves later. So the call can miss a peer that fetches without ``seed``, or that leaves at
         once. While no tracker answers, the call keeps waiting.
+
+        A copy that is older than the call, at a peer with your own key, may be that of a killed
+        run. It counts if that peer accepts a connection, or is still listed after two minutes.
 
         Args:
             content: ``NAME@TAG``, ``NAME@vN``, a record or a content id.
@@ -715,16 +717,10 @@ class Peer(FleetCalls, OriginCalls):
             ...         break
         """
         self._fetcher.work.require_open()
-
-        @contextmanager
-        def own() -> Iterator[Peer]:
-            self._check_followed(name, fresh, offline)
-            yield self
-
         return follower_for(load, children)(
             reference_of(name),
             dest,
-            own,
+            lambda: nullcontext(self),
             cancel,
             signed_by=signed_by,
             fresh=fresh,

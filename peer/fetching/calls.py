@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import functools
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from typing import Any, Final, TypeVar, cast
 
 from peer.fetching.fetcher import Fetcher
@@ -19,12 +19,10 @@ from peer.transfer.download.request import FetchRequest, until
 from peer.transfer.protocol.replies import asked_text
 from tracker_raft.client.references import (
     Reference,
-    check_current,
     is_record,
     record_of,
     reference_of,
 )
-from tracker_raft.errors import Unavailable
 from tracker_raft.support.arguments import Duration
 from tracker_raft.support.system.late_imports import LATE_IMPORT
 
@@ -78,16 +76,6 @@ class PeerCalls:
             moves_on=True,
             expected=content_of(name_or_id),
         )
-
-    def _check_record(self, given: Reference | None) -> None:
-        """Raise :class:`NoSuchVersion` for a record whose number has other files by now."""
-        check_current(given, self._fetcher.sources.trackers.lookup, NoSuchVersion)
-
-    def _check_followed(self, given: Reference, fresh: bool, offline: bool | None) -> None:
-        """Do :meth:`_check_record` if a tracker answers, because a follower outlasts outages."""
-        if not self.is_offline(fresh, offline):
-            with suppress(Unavailable):
-                self._check_record(given)
 
     @contextmanager
     def _naming_folder(self, request: FetchRequest, method: str) -> Iterator[None]:

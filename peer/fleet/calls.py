@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, cast
 
 import tracker_raft.client
-from peer.fetching.calls import PeerCalls, ends_at_close
+from peer.fetching.calls import PeerCalls, content_of, ends_at_close
 from peer.fetching.cancelling import cancellable
 from peer.fetching.resolver import Resolved
 from peer.fleet.fetching.bad_releases import has_halted
@@ -129,8 +129,7 @@ class FleetCalls(PeerCalls):
             from peer.files.selection import Selection
             from peer.fleet.pushing import Push, PushRequest  # most programs push nothing
             from peer.fleet.pushing.request import default_name, path_of
-        self._check_record(name)
-        self._check_record(base)
+        base_content = None if base is None else content_of(base)
         base = None if base is None else reference_of(base)
         request = PushRequest(
             path_of(path, base),
@@ -149,6 +148,7 @@ class FleetCalls(PeerCalls):
             undo_on_failure=undo_on_failure,
             keep=keep,
             base=base,
+            base_content=base_content,
             remove=remove,
             expect=expect,
             replace=replace,

@@ -63,22 +63,15 @@ def check_same(given: object, found: FileRecord | None, kind: type[NotFound] = N
         return
     record = record_of(given)
     if found.version == record.version and found.content != record.content:
-        raise kind(
-            f"{record.versioned} has other files than the record that was given, because the name "
-            f"was removed and published again; nothing was done. Look it up again"
-        )
+        raise kind(other_files(record.versioned))
 
 
-def check_current(
-    given: object, lookup: Callable[[str], FileRecord], kind: type[NotFound] = NotFound
-) -> None:
-    """Look a record up, and do :func:`check_same`. A version that is gone passes, because the call
-    that follows knows whether that is an error."""
-    found = None
-    if is_record(given):
-        with suppress(NotFound):
-            found = lookup(record_of(given).versioned)
-    check_same(given, found, kind)
+def other_files(versioned: str) -> str:
+    """Return the message for a record whose number has other content by now."""
+    return (
+        f"{versioned} has other files than the record that was given, because the name was removed "
+        f"and published again; nothing was done. Look it up again"
+    )
 
 
 class Lookups(Protocol):
@@ -94,12 +87,15 @@ class Lookups(Protocol):
 def current_reference(
     client: Lookups, given: Reference, deadline_s: Duration | None
 ) -> tuple[str, Duration | None]:
-    """Return the reference as text after :func:`check_current`, and the rest of ``deadline_s``.
+    """Return the reference as text after :func:`check_same`, and the rest of ``deadline_s``.
     This is for operations that carry only the number of a version. Text costs no request."""
     if not is_record(given):
         return reference_of(given), deadline_s
     deadline = client._deadline(deadline_s)
-    check_current(given, lambda text: client.lookup(text, deadline_s=deadline.rest()))
+    found = None
+    with suppress(NotFound):  # the call that follows knows whether that is an error
+        found = client.lookup(reference_of(given), deadline_s=deadline.rest())
+    check_same(given, found)
     return reference_of(given), deadline.rest()
 
 

@@ -537,7 +537,7 @@ class TrackerClient(SwarmCalls, OtherCalls):
             ...     for change in changes:
             ...         print(change)
         """
-        prefix, _ = current_reference(self, prefix, deadline_s)
+        prefix = reference_of(prefix)
         if place is not None:
             if from_index is not None or from_position:
                 raise BadArgument("place and from_index or from_position are given; omit one")

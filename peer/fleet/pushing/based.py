@@ -35,6 +35,7 @@ from peer.fleet.pushing.withdrawal import Withdrawal
 from peer.support.scratch import scratch_directory
 from peer.transfer.announce.some_files import SomeFiles
 from tracker_raft.client import VersionCopies
+from tracker_raft.client.references import other_files
 from tracker_raft.errors import BadRequest, Conflict, LimitReached, NotFound, OutcomeUnknown
 from tracker_raft.fleet.protocol.inherited import inherited_text
 from tracker_raft.fleet.protocol.staging import bases_unsupported, unexpected
@@ -88,6 +89,8 @@ class BasedRelease:
         out = request.takes_out
         first = f"{request.name}@v{out.parent}" if out else request.base or ""
         self._first = self._base = self._read(first)
+        if not out and request.base_content not in (None, self._base.record.content):
+            raise NotFound(other_files(first))
         if self._base.manifest.kind is Kind.FILE:
             raise BadRequest(f"{first} is one file, not a directory; omit --base")
         for pattern in () if out else request.remove:

@@ -159,6 +159,8 @@ class PushRequest:
     replace: bool = False
     takes_out: TakeOut | None = None
     """Only the trial of :mod:`.repair` has this."""
+    base_content: bytes | None = None
+    """The content that the base must have, if the caller gave a record."""
 
     def __post_init__(self) -> None:
         self._check_base()

@@ -29,9 +29,9 @@ def test_each_call_refuses_a_record_whose_number_has_other_files(world, tmp_path
             await other.remove(given)
 
     calls = [
-        *(client.lookup, client.versions, client.peers, client.watch, client.remove),
-        *(client.copies, client.place, client.unplace, client.rollout, client.releases),
-        *(client.retry_rollout, client.undo_rollout, client.wait_for_rollout),
+        *(client.lookup, client.versions, client.peers, client.remove),
+        *(client.copies, client.place, client.rollout, client.releases),
+        *(client.retry_rollout, client.undo_rollout),
         *(one.open, one.list_files, one.resolve, one.path),
         lambda given: client.tag(given, "stable"),
         lambda given: client.untag(given, "kept"),
@@ -39,10 +39,6 @@ def test_each_call_refuses_a_record_whose_number_has_other_files(world, tmp_path
         lambda given: client.skip_host(given, "gpu3"),
         lambda given: asyncio.run(remove(given)),
         lambda given: one.fetch(given, out),
-        lambda given: next(one.follow(given, out)),
-        lambda given: next(peer.follow(given, out, trackers=cluster)),
-        lambda given: one.share(tmp_path / "new", given, tag="stable"),
-        lambda given: one.push(tmp_path / "new", given),
         lambda given: peer.push(tmp_path / "new", "n", base=given, trackers=cluster),
     ]
     for call in calls:
@@ -60,6 +56,13 @@ def test_each_call_refuses_a_record_whose_number_has_other_files(world, tmp_path
         client.remove(new)
     assert OTHER not in str(gone.value)
     client.unplace(new)  # a version that is gone is no reason to refuse
+
+
+def test_an_old_record_can_end_its_placement(world):
+    _, one, old, _ = world
+    one.client.place("n@v1")
+    one.client.unplace(old)
+    assert [*one.client.placements()] == []
 
 
 def test_remove_takes_no_tag_and_names_the_call_that_does(world):

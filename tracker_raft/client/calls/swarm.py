@@ -9,7 +9,7 @@ from typing import Any
 from tracker_raft.client.calls.arguments import LevelOrWord, milliseconds
 from tracker_raft.client.decoding import Seconds, decode_key, read_key, read_reply
 from tracker_raft.client.page_results import PeerPage
-from tracker_raft.client.references import Reference, reference_of
+from tracker_raft.client.references import Reference, check_same, reference_of
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.config import Address
@@ -165,7 +165,9 @@ class SwarmCalls:
             # The look-up and the listing share one deadline.
             call = partial(self._call, deadline=self._deadline(deadline_s))
             level = level or Level.LINEARIZABLE
-            content = self.lookup(given, level=level, deadline_s=deadline_s).content
+            record = self.lookup(content, level=level, deadline_s=deadline_s)
+            check_same(given, record)
+            content = record.content
         level = level or Level.LOCAL
         found, tickets = content_bytes(content), self.tickets
         due = tickets is not None and tickets.is_due(found)

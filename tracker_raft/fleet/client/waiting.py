@@ -11,7 +11,7 @@ from functools import partial
 from typing import Any, Final
 
 from tracker_raft.client.decoding import decode, read_key
-from tracker_raft.client.references import Reference, check_current, check_same, reference_of
+from tracker_raft.client.references import Reference, check_same, reference_of
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.transport.outages import Trouble, are_reported
 from tracker_raft.errors import NotFound, NoTracker, OutcomeUnknown, P2PError, Unavailable
@@ -58,9 +58,6 @@ def rollout_polls(
     if version is not None:
         check_int("version", version, 1, VERSION_MAX)
     limit = None if deadline_s is None else Deadline(in_seconds(deadline_s), client._clock)
-    first_s = None if limit is None else limit.within(client.config.deadline_s).rest()
-    with suppress(Unavailable):  # the wait outlasts an outage, and its result is checked too
-        check_current(given, lambda text: client.lookup(text, deadline_s=first_s))
     waiter = Waiter(client, [name], limit, version=version, has_released=False)
     found = (yield from waiter.polls(progress))[0]
     check_same(given, found.file)

@@ -13,7 +13,7 @@ from tracker_raft.client.calls.pages import pages
 from tracker_raft.client.calls.swarm import learn_tickets
 from tracker_raft.client.decoding import decode, decode_key, read_reply
 from tracker_raft.client.features import META_FEATURE, Feature, is_too_old, supports
-from tracker_raft.client.references import Reference, current_reference
+from tracker_raft.client.references import Reference, current_reference, reference_of
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Clock, Deadline
 from tracker_raft.client.transport.requester import Requester
@@ -234,7 +234,7 @@ class PlacementCalls:
         Example:
             >>> client.unplace("models/a@stable", on={"gpu": "h200"})
         """
-        given, deadline_s = current_reference(self, name, deadline_s)
+        given = reference_of(name)
         name = placed_name(given)
         if on == "" and on is not OMITTED:
             placed = self.placements(name.partition("@")[0], deadline_s=deadline_s)
