@@ -24,13 +24,13 @@ from tracker_raft.cli.target import attach
 from tracker_raft.cli.trackers_here import advice, trackers_here
 from tracker_raft.client import TrackerClient
 from tracker_raft.client.calls.authorities import authority_state
-from tracker_raft.client.calls.membership import LAG_MAX
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.cluster import status as cluster_status
 from tracker_raft.cluster.status import NodeReport, leader_of
 from tracker_raft.config import WireLimits, is_loopback
 from tracker_raft.errors import NoLeader
 from tracker_raft.protocol.access import IdentityMode
+from tracker_raft.protocol.fields import LAG_MAX
 from tracker_raft.support.output.elections import because
 from tracker_raft.support.output.printing import echo, print_table, with_typed_options
 from tracker_raft.support.output.units import duration

@@ -31,6 +31,9 @@ PIECE_BYTES = frozenset(
 
 VERSION_MAX = 999_999_999
 """The highest version number in a reference such as ``name@v3``."""
+LAG_MAX = 2**36
+"""A restore or a recovery makes the log's index jump by at least this much. So a tracker that seems
+to lag that far has nothing of the new log yet, and the difference counts no entries."""
 
 _VERSIONED = re.compile(r"(?P<name>[^@]+)@v(?P<version>[1-9][0-9]{0,8})")
 _TAG = re.compile(r"(?![vV][0-9]+\Z)[A-Za-z0-9][A-Za-z0-9._-]{0,62}")

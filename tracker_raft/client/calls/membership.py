@@ -35,6 +35,7 @@ from tracker_raft.errors import (
 )
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.commands import INTEGER_MAX, AccessRole, Operation, check_int
+from tracker_raft.protocol.fields import LAG_MAX
 from tracker_raft.protocol.plain_words import in_words
 from tracker_raft.support.arguments import (
     Duration,
@@ -48,9 +49,6 @@ LAST_ATTEMPT_S = 0.25
 """No further attempt begins with less time, because one without a reply leaves a doubt."""
 NOTICE_S = 3.0
 """How long a new tracker may take to notice that the cluster does not have it as a member."""
-LAG_MAX = 2**36
-"""A restore or a recovery makes the log's index jump by at least this much. So a tracker that seems
-to lag that far has nothing of the new log yet, and the difference counts no entries."""
 
 Progress = Callable[[str], object]
 

@@ -12,11 +12,12 @@ from click.testing import CliRunner
 
 from tracker_raft.cli import status
 from tracker_raft.cli.status import SPARE, certificates, print_nodes, starts_again
-from tracker_raft.client.calls.membership import LAG_MAX, _lag_text
+from tracker_raft.client.calls.membership import _lag_text
 from tracker_raft.cluster.state import NodePlace
 from tracker_raft.cluster.status import NodeReport
 from tracker_raft.config import Address
 from tracker_raft.errors import NoLeader
+from tracker_raft.protocol.fields import LAG_MAX
 from tracker_raft.raft.startup.bootstrap import ERA_BITS, next_era
 
 ALL = ("node", "role", "pid", "address", "raft", "term", "commit", "applied", "lag", "hash")
