@@ -6,6 +6,7 @@ import re
 import resource
 import shutil
 import signal
+import statistics
 import subprocess
 import sys
 from collections import defaultdict
@@ -26,6 +27,7 @@ from bench.report.transfers import Pair, Scale
 BARE = "a bare Python loop"
 NAME = "large"
 SAMPLES_PER_S = 200
+SAMPLES_MIN, TRANSFERS_MAX = 5, 100
 FAVOURED_NICE = -19
 
 
@@ -146,6 +148,15 @@ def held_s(output: Path) -> float:
     return samples / SAMPLES_PER_S
 
 
+def needs_more(recorded_s: Sequence[float]) -> bool:
+    """Say whether a transfer must be repeated, given what :func:`held_s` read of the earlier ones.
+
+    On a fast processor, a bare loop holds the lock so briefly that one transfer may give no sample.
+    """
+    samples = round(sum(recorded_s) * SAMPLES_PER_S)
+    return samples < SAMPLES_MIN and len(recorded_s) < TRANSFERS_MAX
+
+
 def lock(folder: Path, scale: Scale) -> Iterator[Figure]:
     yield from _lock(folder, scale.of(1024), scale.rounds)
 
@@ -164,11 +175,15 @@ def _lock(folder: Path, mib: int, rounds: int) -> Iterator[Figure]:
     with _two_ways(folder, mib) as (pair, get, loop), WarmMemory(warm_mib * MIB) as memory:
         for _ in range(rounds):
             for label, way in (("get", get), ("bare", loop)):
-                with memory.lend(), _sampling(way.sender, outputs["seeder"]):
-                    pair.taker.run(*sampled, *way.command)
-                same_and_remove(pair.giver.home / NAME, pair.taker.home / "copy")
-                for end, output in outputs.items():
-                    held[end, label].append(held_s(output) * 1024 / mib)
+                recorded: dict[str, list[float]] = {end: [] for end in outputs}
+                while any(map(needs_more, recorded.values())):
+                    with memory.lend(), _sampling(way.sender, outputs["seeder"]):
+                        pair.taker.run(*sampled, *way.command)
+                    same_and_remove(pair.giver.home / NAME, pair.taker.home / "copy")
+                    for end, output in outputs.items():
+                        recorded[end].append(held_s(output))
+                for end, seconds in recorded.items():
+                    held[end, label].append(statistics.mean(seconds) * 1024 / mib)
     for end in outputs:
         case = f"the {end} holds the interpreter lock, for a file of {mib:,} MiB"
         limit = f"the {end}'s interpreter lock, for a file of {mib:,} MiB"

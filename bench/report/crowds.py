@@ -11,7 +11,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from bench.harness.hosts import PROGRAM, hosts
-from bench.report import own_core
+from bench.report import costs, own_core
 from bench.report.figure import Figure
 from bench.report.fleet import ROUNDS_MAX, TRACKER_NICE, Cost, Fleet
 from bench.report.transfers import Scale
@@ -87,12 +87,16 @@ class OwnCore(Crowd):
     def measure(self, folder: Path, scale: Scale) -> Iterator[Figure]:
         size = scale.of(MEGABYTES) * 10**6
         spent: list[own_core.Spent] = []
+        chain, ours = [], []
         for _ in range(min(scale.rounds, ROUNDS_MAX)):
             with self._fleet(folder, size) as fleet:
                 fleet.watch_first = lambda pid: own_core.watching(pid, size, folder / "spy", spent)
-                fleet.by_chain(512 * KIB)
+                while costs.needs_more([one.lock_s * size / 2**30 for one in spent]):
+                    fleet.by_chain(512 * KIB)
+                chain.append(own_core.Spent(*map(statistics.mean, zip(*spent, strict=True))))
                 fleet.by_agents(is_warm=True)
-        chain, ours = spent[::2], spent[1::2]
+                ours.append(spent[-1])
+                spent.clear()
         host = f"a host among {self.agents}"
         copies = statistics.median(one.copies_sent for one in ours)
         yield Figure(

@@ -99,7 +99,9 @@ class Fleet:
         cost = self._cost(pass_on, [process.pid for process in links])
         for host, process in zip(self._receivers, links, strict=True):
             process.kill()
+            process.wait()
             same_and_remove(self._source, host.home / NAME)
+            (host.home / f"{NAME}.done").unlink()
         return cost
 
     def by_agents(self, publisher: Sequence[str] = PROGRAM, *, is_warm: bool = False) -> Cost:
