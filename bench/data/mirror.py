@@ -22,7 +22,7 @@ import psutil
 from bench.harness import measure
 from bench.harness.children import End
 from bench.harness.hosts import FRAME_OVERHEAD, Host, hosts
-from bench.harness.memory import TMPFS
+from bench.harness.memory import TMPFS, WarmMemory
 from bench.rivals.commands import RIVALS
 from peer.gateways.hub.options import DEFAULT_BIND
 
@@ -71,12 +71,18 @@ def load(hub: End, model: Path, loaders: Sequence[Host], endpoint: str) -> dict[
         return {"read": read, "s": max(one["ended"] for one in said) - began_s}
 
 
-def read_warm(host: Host, source: Path, url: str, client: str) -> dict[str, float]:
+def read_warm(
+    host: Host, source: Path, url: str, client: str, memory: WarmMemory
+) -> dict[str, float]:
     copy = host.home / "copy"
     if client == "curl":
-        seconds = float(host.run("curl", "-sf", "-w", "%{time_total}", "-o", copy, url))
+        with memory.lend():
+            seconds = float(host.run("curl", "-sf", "-w", "%{time_total}", "-o", copy, url))
     else:
-        with End("client", url, str(copy), module=ENDS, enter=host.space.enter) as end:
+        with (
+            End("client", url, str(copy), module=ENDS, enter=host.space.enter) as end,
+            memory.lend(),
+        ):
             began_s = time.monotonic()
             end.tell("begin")
             seconds = end.hear()["ended"] - began_s
@@ -92,13 +98,14 @@ def warm(host: Host, source: Path, result: measure.Result) -> None:
     nginx = host.start(*RIVALS[0].server(host.home, source.parent, NGINX_PORT))
     try:
         host.wait_listening(NGINX_PORT)
-        read_warm(host, source, urls["mirror"], "curl")
-        readers = {
-            f"{server} to {client}": partial(read_warm, host, source, url, client)
-            for client in CLIENTS
-            for server, url in urls.items()
-        }
-        result.samples += measure.alternate(WARM_ROUNDS, readers, measure.progress)
+        with WarmMemory(3 * source.stat().st_size) as memory:
+            read_warm(host, source, urls["mirror"], "curl", memory)
+            readers = {
+                f"{server} to {client}": partial(read_warm, host, source, url, client, memory)
+                for client in CLIENTS
+                for server, url in urls.items()
+            }
+            result.samples += measure.alternate(WARM_ROUNDS, readers, measure.progress)
     finally:
         nginx.terminate()  # a kill would leave its workers
         nginx.wait()
