@@ -20,10 +20,10 @@ from __future__ import annotations
 
 from typing import Final, Self, overload
 
-SOFTWARE: Final = "0.10.0"
+SOFTWARE: Final = "0.11.0"
 """The version number of this release."""
 OLDEST: Final = 1
-NEWEST: Final = 11
+NEWEST: Final = 12
 """This software reads logs and snapshots of cluster versions OLDEST to NEWEST."""
 SOFTWARE_SINCE: Final = {
     1: "0.1.0",
@@ -37,6 +37,7 @@ SOFTWARE_SINCE: Final = {
     9: "0.8.0",
     10: "0.9.0",
     11: "0.10.0",
+    12: "0.11.0",
 }
 """The first release that supports each cluster version."""
 

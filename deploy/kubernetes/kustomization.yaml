@@ -4,5 +4,5 @@ kind: Kustomization
 resources: [trackers.yaml, agents.yaml]
 images:
   # Where you have pushed the image of deploy/container/Containerfile.
-  - &image {name: p2p-cluster, newName: registry.example.com/p2p-cluster, newTag: 0.10.0}
+  - &image {name: p2p-cluster, newName: registry.example.com/p2p-cluster, newTag: 0.11.0}
   - {<<: *image, name: registry.example.com/p2p-cluster} # for peers.yaml and the examples

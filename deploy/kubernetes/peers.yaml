@@ -18,7 +18,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       initContainers:
         - name: directory
-          image: registry.example.com/p2p-cluster:0.10.0
+          image: registry.example.com/p2p-cluster:0.11.0
           # Releases before 0.3.0 kept the key among the files.
           command:
             - sh
@@ -32,7 +32,7 @@ spec:
             - {name: data, mountPath: /data}
       containers:
         - name: peer
-          image: registry.example.com/p2p-cluster:0.10.0
+          image: registry.example.com/p2p-cluster:0.11.0
           # Joining again only renews an expired certificate.
           command:
             - sh

@@ -43,6 +43,7 @@ RELEASES = {
     "81779abf": Released("0.7.0", 8),
     "03a595ab": Released("0.8.0", 9),
     "58b704a6": Released("0.9.0", 10),
+    "38bdd5b1": Released("0.10.0", 11),
 }
 """Every release before the checkout, by its commit, the oldest first."""
 DATA_OF = tuple(RELEASES)

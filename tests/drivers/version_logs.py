@@ -22,7 +22,7 @@ from version_stories import RISES, STORIES, signed
 from tracker_raft.machine import TrackerMachine
 from tracker_raft.protocol import commands as ops
 
-RELEASED = 10
+RELEASED = 11
 """The newest cluster version that is frozen."""
 GOLDEN = Path(__file__).parents[1] / "interop" / "golden_versions.json"
 

@@ -23,7 +23,7 @@ spec:
                 matchLabels: {app: p2p-agent}
       initContainers:
         - name: clean
-          image: registry.example.com/p2p-cluster:0.10.0
+          image: registry.example.com/p2p-cluster:0.11.0
           command:
             - sh
             - -c
@@ -45,7 +45,7 @@ spec:
             - {name: node, mountPath: /node}
       containers:
         - name: done
-          image: registry.example.com/p2p-cluster:0.10.0
+          image: registry.example.com/p2p-cluster:0.11.0
           command: [sleep, infinity]
       volumes:
         - name: node

@@ -20,7 +20,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: server
-          image: registry.example.com/p2p-cluster:0.10.0
+          image: registry.example.com/p2p-cluster:0.11.0
           # The symlink appears in this node's turn. A server that exits without it would make that
           # turn wait for the kubelet's back-off, up to five minutes.
           command:

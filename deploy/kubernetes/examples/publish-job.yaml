@@ -21,7 +21,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: publish
-          image: registry.example.com/p2p-cluster:0.10.0
+          image: registry.example.com/p2p-cluster:0.11.0
           # Mount your weights instead of writing these. Placing a name again changes nothing.
           command:
             - sh

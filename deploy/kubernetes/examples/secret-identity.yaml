@@ -20,7 +20,7 @@ spec:
     seccompProfile: {type: RuntimeDefault}
   containers:
     - name: job
-      image: registry.example.com/p2p-cluster:0.10.0
+      image: registry.example.com/p2p-cluster:0.11.0
       securityContext:
         allowPrivilegeEscalation: false
         capabilities: {drop: [ALL]}
