@@ -307,9 +307,11 @@ class Peer(FleetCalls, OriginCalls):
         with LATE_IMPORT:  # many programs only fetch
             from peer.files import scan
             from peer.files.listing import list_path
+            from peer.files.records import note_shared
             from peer.files.selection import Selection
             from peer.transfer.announce.publishing import publish_one, shared_by, version_meant
         name = check_new_name(scan.share_name(path)) if name is None else reference_of(name)
+        note_shared(path)
         if watch or live:
             with LATE_IMPORT:
                 from peer.transfer.watching.live.sharing import LiveWatcher  # few shares watch
@@ -394,12 +396,14 @@ class Peer(FleetCalls, OriginCalls):
         with LATE_IMPORT:
             from peer.files import scan
             from peer.files.listing import list_path
+            from peer.files.records import note_shared
             from peer.files.selection import Selection
             from peer.files.shareable import check_each
             from peer.transfer.announce.publishing import publish_each, shared_by
         if meta:
             self.trackers.require_meta(meta)
         address = self._service.start().address
+        note_shared(directory)
         listing = list_path(directory, follow_links, Selection(include, exclude))
         check_each(prefix, listing.kind, listing.files, listing.links)
         tree = scan.hashed(listing, rehash, progress)
@@ -527,6 +531,7 @@ class Peer(FleetCalls, OriginCalls):
         include: str | Sequence[str] | None = (),
         exclude: str | Sequence[str] | None = (),
         update: bool = False,
+        delete: bool = False,
         sequential: bool = False,
         seed: bool = False,
         progress: Callable[[Progress], object] | None = None,
@@ -566,8 +571,12 @@ class Peer(FleetCalls, OriginCalls):
             include: Take only the matching files of a directory. One pattern or a list, such as
                 ``"*.json"``.
             exclude: Leave out the matching files of a directory.
-            update: Replace the files at ``dest`` that differ, once the download is complete. With
-                ``include``, only matching files change.
+            update: Bring an older copy at ``dest`` up to date, once the download is complete. In a
+                folder, your own files stay, and an edited file is renamed to ``NAME.kept``. A
+                folder that is no copy is refused. A single file is replaced. With ``include``, only
+                matching files change.
+            delete: Update any folder, and make it equal to the version: overwrite your edits, and
+                delete all that the version lacks. This implies ``update``.
             sequential: Fetch the pieces in order.
             seed: Serve the files to other peers, until the result or this peer is closed.
             progress: Receives a :class:`Progress` about ten times a second.
@@ -615,7 +624,7 @@ class Peer(FleetCalls, OriginCalls):
             text_of(name_or_id),
             DownloadOptions(
                 include=include,
-                update=update,
+                update=update or delete,
                 durable=durable,
                 sequential=sequential,
                 until_s=until_s,
@@ -628,6 +637,7 @@ class Peer(FleetCalls, OriginCalls):
             link=link,
             verify=verify,
             seed=seed,
+            delete=delete,
             stall_timeout_s=in_seconds(timeout_s if stall_timeout_s is None else stall_timeout_s),
             on_start=on_start,
             on_withdrawn=on_withdrawn,

@@ -125,9 +125,17 @@ class Fetched(AsJson, _MaySeed):
             host's symlink instead. Otherwise it is None, as it always is without an agent.
             ``fresh=True`` fetches the trackers' version.
         record: The version that arrived. None means that no name is known for the content.
-        missing: The files of a live version that no peer had. The destination lacks them, or has an
-            older state. Only a subscriber returns such a result, and it keeps trying.
+        missing: The entries of a live version that no peer had, or that are ``refused``. The
+            destination lacks them, or has an older state. Only a subscriber returns such a result,
+            and it keeps trying.
+        refused: The entries of a live version that the destination could not take, each with the
+            cause.
         edited: The files of a live version that a subscriber has left as its user has changed them.
+        own_files: Your files and directories that the version lacks, and that an update has left.
+            Like all these paths, they begin inside the destination.
+        set_aside: The new paths of your files that were in the way of an update, such as
+            ``notes.txt.kept``.
+        deleted: The files that an update has deleted, because the version lacks them.
     """
 
     path: Path
@@ -150,6 +158,10 @@ class Fetched(AsJson, _MaySeed):
     record: FileRecord | None = None
     missing: tuple[str, ...] = field(default=(), kw_only=True)
     edited: tuple[str, ...] = field(default=(), kw_only=True)
+    refused: tuple[tuple[str, str], ...] = field(default=(), kw_only=True)
+    own_files: tuple[str, ...] = field(default=(), kw_only=True)
+    set_aside: tuple[str, ...] = field(default=(), kw_only=True)
+    deleted: tuple[str, ...] = field(default=(), kw_only=True)
 
     @property
     def version(self) -> int:

@@ -159,6 +159,7 @@ def fetch(
     include: str | Sequence[str] | None = (),
     exclude: str | Sequence[str] | None = (),
     update: bool = False,
+    delete: bool = False,
     link: bool = False,
     verify: bool = False,
     progress: Callable[[Progress], object] | None = None,
@@ -191,8 +192,12 @@ def fetch(
         include: Take only the matching files of a directory. One pattern or a list, such as
             ``"*.json"``.
         exclude: Leave out the matching files of a directory.
-        update: Replace the files at ``dest`` that differ, once the download is complete. With
-            ``include``, only matching files change. The call logs a warning if it deletes files.
+        update: Bring an older copy at ``dest`` up to date, once the download is complete. In a
+            folder, your own files stay, and an edited file is renamed to ``NAME.kept``. A folder
+            that is no copy is refused. A single file is replaced. With ``include``, only
+            matching files change.
+        delete: Update any folder, and make it equal to the version: overwrite your edits, and
+            delete all that the version lacks. This implies ``update``.
         link: On a machine with an agent: make read-only hard links to its store instead of copies.
         verify: Hash every file, even one that is hard-linked or shows no sign of change.
         progress: Receives a :class:`Progress` about ten times a second.
@@ -233,6 +238,7 @@ def fetch(
             include=include,
             exclude=exclude,
             update=update,
+            delete=delete,
             link=link,
             verify=verify,
             progress=progress,

@@ -120,7 +120,11 @@ def print_fetched(fetched: Fetched, peer: str, as_json: bool) -> None:
         emit_json({**events.of_fetched(fetched), "peer": peer})
         return
     named = "" if fetched.record is None else f" ({fetched.record.versioned})"
-    for label, paths in (("without", fetched.missing), ("with your edit of", fetched.edited)):
+    for label, paths in (
+        ("without", fetched.missing),
+        ("with your edit of", fetched.edited),
+        ("beside your own", fetched.own_files),
+    ):
         named += f", {label} {first_few([*map(repr, paths)], 3)}" if paths else ""
     if fetched.already_there and fetched.verified_s is None:
         echo(f"{fetched.path}: already there, {size(fetched.bytes)}, verified{named}")

@@ -173,7 +173,7 @@ def follow(
                     stall_timeout_s=timeout_s,
                     deadline_s=deadline_s,
                 ):
-                    manifest = peer.fetcher.destinations.delivered(fetched.path, fetched.content)
+                    manifest = peer.fetcher.destinations.delivered(fetched)
                     if not as_json and (line := changes.line(fetched, manifest)):
                         echo(line)
                     else:

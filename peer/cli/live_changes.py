@@ -19,7 +19,7 @@ class LiveChanges:
 
     def line(self, fetched: Fetched, manifest: Manifest | None) -> str:
         """Return the line for ``fetched``, or empty text unless a live version follows another. A
-        new edit of the user's is named once."""
+        new edit or file of the user's is named once."""
         record, last = fetched.record, self._last
         if record is None or manifest is None or not record.is_live:
             self._last = None
@@ -31,9 +31,10 @@ class LiveChanges:
         changed = {path for path, _ in new.items() - old.items()}.union(before.missing)
         parts = (
             ("changed", changed.intersection(new).difference(fetched.missing)),
-            ("deleted", old.keys() - new.keys()),
+            ("deleted", old.keys() - new.keys() - {*fetched.own_files, *fetched.missing}),
             ("waiting for", fetched.missing),
             ("keeping your edit of", {*fetched.edited} - {*before.edited}),
+            ("leaving your own", {*fetched.own_files} - {*before.own_files}),
         )
         said = "; ".join(f"{what} {_named(paths, fetched)}" for what, paths in parts if paths)
         return f"{fetched.path}: {said or 'no file has changed'} ({record.versioned})"

@@ -18,7 +18,6 @@ from peer.content.tree import FileTree
 from peer.fetching.folder_search import read_manifest
 from peer.fetching.inner_paths import ADVICE, inner_paths, readings
 from peer.files.destination import is_vacant
-from peer.files.merging import selected_entries
 from peer.node import Peer
 from tracker_raft.cli.common import ARGUMENTS
 from tracker_raft.cli.selection import cluster_meant, settings_given
@@ -31,7 +30,8 @@ from tracker_raft.support.output.printing import with_typed_options
 MANIFEST_S: Final = 2.0
 """How long a hint waits for a silent peer. Without the manifest, it assumes that the path is
 right."""
-_NOT_REPEATED: Final = {*SELECTING, "--output", "--include", "--exclude", "--seed", "--update"}
+_UPDATING: Final = "--update", "--delete"
+_NOT_REPEATED: Final = {*SELECTING, *_UPDATING, "--output", "--include", "--exclude", "--seed"}
 """The options that the suggested command chooses itself, or cannot have."""
 _NEED_PATH: Final = {"--link", "--durable", "--json"}
 
@@ -127,12 +127,14 @@ def _plan(meant: Meant, given: dict[str, Any]) -> tuple[str, str]:
         output = str(top) if parse_content_hex(meant.folder) else output
     options = [*_typed_options(), *(("-o", output) if output else ())]
     # Without the user's patterns, an update would change more than was asked for.
-    may_replace = given["update"] and not (given["include"] or given["exclude"])
-    if may_replace or _only_adds(top, meant.path):
+    may_replace = not (given["include"] or given["exclude"])
+    if may_replace and given["delete"]:
+        options += _UPDATING
+    elif (may_replace and given["update"]) or _only_adds(top, meant.path):
         options.append("--update")
     place = str(top / meant.path)
     if "--update" not in options and os.path.lexists(place):
-        place += ", which exists; to replace it, add --update"
+        place += ", which exists; if it is an older copy, add --update"
     return place, get_command(meant.folder, meant.path, options)
 
 
@@ -152,7 +154,7 @@ def _only_adds(top: Path, path: str) -> bool:
     it."""
     with suppress(OSError):
         if top.is_dir() and not is_vacant(top):
-            return selected_entries(None, top, [pattern_for(path)]) == set()
+            return not os.path.lexists(top / path)
     return False
 
 

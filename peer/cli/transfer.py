@@ -46,7 +46,7 @@ from tracker_raft.support.system import outputs
 from tracker_raft.support.system.stopping import stopped_by_signals
 from tracker_raft.support.system.user_dirs import user_state
 
-SEED_CURE = "To serve them again, repeat the command with --update, which drops your changes"
+SEED_CURE = "To serve them again, repeat the command with --update, which sets your edits aside"
 
 # -- get ------------------------------------------------------------------------------------------
 
@@ -99,8 +99,14 @@ def _explaining_paths(command: Callable[..., None]) -> Callable[..., None]:
 @click.option(
     "--update",
     is_flag=True,
-    help="Replace the files that differ, and delete those that the version lacks. With --include, "
-    "only matching files change.",
+    help="Bring an older copy up to date. In a folder, your own files stay, and your edits are "
+    "renamed to NAME.kept. A single file is replaced. With --include, only matching files change.",
+)
+@click.option(
+    "--delete",
+    is_flag=True,
+    help="Update any folder, and make it equal to the version: overwrite your edits, and delete "
+    "all that the version lacks.",
 )
 @click.option(
     "--include",
@@ -142,6 +148,7 @@ def get(
     name_or_id: str,
     output: str | None,
     update: bool,
+    delete: bool,
     include: tuple[str, ...],
     exclude: tuple[str, ...],
     signed_by: tuple[str, ...],
@@ -165,7 +172,7 @@ def get(
         from peer.cli import piping  # most fetches write files
 
         of_paths = {"--update": update, "--link": link, "--seed": seed, "--durable": durable}
-        piping.refuse_options({"--json": as_json, **of_paths})
+        piping.refuse_options({"--json": as_json, "--delete": delete, **of_paths})
         with stopped_by_signals(), make_peer(trackers, **settings) as peer:
             request = FetchRequest(
                 name_or_id,
@@ -202,6 +209,7 @@ def get(
                     offline=offline,
                     include=patterns_of(include, exclude),
                     update=update,
+                    delete=delete,
                     link=link,
                     verify=verify,
                     sequential=sequential,

@@ -15,7 +15,8 @@ Modules, in reading order
 1. :mod:`.manifest` defines, encodes and validates manifests.
 2. :mod:`.pieces` numbers the pieces of a content, and finds their positions in its files.
 3. :mod:`.ranges` stores sets of such numbers.
-4. :mod:`.tree` shows the paths of a manifest as directories and links.
+4. :mod:`.tree` shows the paths of a manifest as directories and links. :mod:`.paths` looks them up,
+   and makes a manifest of some.
 5. :mod:`.file_filter` selects the files of a tree that ``--include`` names.
 6. :mod:`.editing` makes a manifest from an older one and a few changes.
 7. :mod:`.difference` reads and applies the form in which such changes travel, and

@@ -25,12 +25,14 @@ from peer.fetching.sources import Sources
 from peer.files.destination import INTO, Occupied, asked_name, behind_symlink, check_kind, place_for
 from peer.files.hash_cache import CONTENT_BYTES_MIN
 from peer.files.local_copy import LocalCopy
+from peer.progress import Fetched
 from peer.transfer.download.request import FetchRequest, Resolved, ResolvedRequest
 from tracker_raft.errors import BadRequest, P2PError
-from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.commands import FileRecord, split_reference
 from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 if TYPE_CHECKING:
+    from peer.files.ownership import Ownership
     from peer.files.written import WrittenVersions
 
 FRAME_BYTES_MAX: Final = 128
@@ -45,7 +47,7 @@ class Destinations:
 
     def __init__(self, resolver: Resolver, sources: Sources) -> None:
         self._resolver, self._sources = resolver, sources
-        self._followed: dict[Path, WrittenVersions] = {}
+        self._followed: dict[tuple[Path, str], WrittenVersions] = {}
 
     def choose(self, request: FetchRequest, found: Resolved) -> ResolvedRequest:
         """Return the request with its content and the path that gets it."""
@@ -63,17 +65,19 @@ class Destinations:
         return into_folder(replace(wanted, destination=place))
 
     def meets_folder(self, request: FetchRequest, place: Path) -> bool:
-        """Whether ``place`` is a directory, and not one that a follower has written."""
+        """Whether ``place`` is a directory, and not a subscriber's copy of its name."""
         if request.will_move or request.options.local is not None:
             return False  # an agent always passes the exact destination
-        return os.path.isdir(place) and not (request.follows and self.written(place).manifests)  # noqa: PTH112
+        if not os.path.isdir(place):  # noqa: PTH112 never raises
+            return False
+        return not (request.follows and self.written(place, name_of(request)).manifests)
 
     def _goes_inside(self, request: ResolvedRequest) -> bool:
         """Whether the version is a single file, which the folder at its destination must take."""
         place, record = request.destination, request.record
         if request.follows and not needs_name(request):
             name = asked_name(request.name if record is None else record.name)
-            if name and self.written(place / name).manifests:
+            if name and self.written(place / name, name_of(request)).manifests:
                 return True
         if (kind := kind_of(record)) is not None:
             return kind is Kind.FILE
@@ -106,8 +110,7 @@ class Destinations:
     def with_records(self, request: ResolvedRequest) -> ResolvedRequest:
         """Return the request with what this user has recorded about its destination."""
         place, options, record = request.destination, request.options, request.record
-        if request.follows:
-            options = replace(options, written=self.written(place))
+        options = replace(options, owned=self.ownership(request))
         is_large = record is not None and (
             record.size >= CONTENT_BYTES_MIN or record.manifest_bytes >= RECORDED_MANIFEST_BYTES
         )
@@ -115,27 +118,58 @@ class Destinations:
         if (options.update or is_large or options.live is not None) and not is_stored:
             with LATE_IMPORT:
                 from peer.files.inventory import Inventory
-            manifests = None if options.written is None else options.written.manifests
+            manifests = None if options.owned is None else options.owned.written.manifests
             name = "" if record is None else record.name
             inventory = Inventory(place, verify=request.verify, manifests=manifests, name=name)
             options = replace(options, inventory=inventory)
-            if options.live is not None:
-                options.live.updates_copy = inventory.is_of_this_name
         return replace(request, options=options)
 
-    def delivered(self, place: Path, content: bytes) -> Manifest | None:
-        """Return a version that this peer has delivered to ``place`` as a follower."""
-        written = self._followed.get(place)
-        return None if written is None else written.manifests.get(content)
+    def ownership(self, request: ResolvedRequest) -> Ownership | None:
+        """Return the terms on which the request may change its destination. A store has none, and
+        nor has a single file, which only a subscriber treats as it does a folder."""
+        place, name = request.destination, name_of(request)
+        if request.is_stored or request.will_move or request.options.local is not None:
+            return None
+        if not request.follows and kind_of(request.record) is Kind.FILE:
+            return None
+        with LATE_IMPORT:
+            from peer.files.ownership import Ownership
+            from peer.files.written import WrittenVersions
+        written = self.written(place, name) if request.follows else WrittenVersions(place, name)
+        if request.options.update:
+            written.load()
+        return Ownership(
+            written, follows=request.follows, deletes=request.delete, is_named=names_path(request)
+        )
 
-    def written(self, place: Path) -> WrittenVersions:
-        """Return the record of the versions that followers have written to ``place``."""
-        if (written := self._followed.get(place)) is None:
+    def delivered(self, fetched: Fetched) -> Manifest | None:
+        """Return the version that this peer has delivered as a subscriber."""
+        records = (one for key, one in [*self._followed.items()] if key[0] == fetched.path)
+        return next(filter(None, (one.manifests.get(fetched.content) for one in records)), None)
+
+    def written(self, place: Path, name: str) -> WrittenVersions:
+        """Return the record about ``place`` that this peer's subscribers of ``name`` share."""
+        if (written := self._followed.get((place, name))) is None:
             with LATE_IMPORT:
                 from peer.files.written import WrittenVersions
-            written = self._followed.setdefault(place, WrittenVersions(place))
+            written = self._followed.setdefault((place, name), WrittenVersions(place, name))
         written.load()
         return written
+
+
+def name_of(request: FetchRequest) -> str:
+    """Return the name whose version the request fetches, or empty text if none is known."""
+    record = request.record if isinstance(request, ResolvedRequest) else request.known
+    if record is not None:
+        return record.name
+    return "" if asked_name(request.name) is None else split_reference(request.name)[0]
+
+
+def names_path(request: ResolvedRequest) -> bool:
+    """Return whether the caller has named the destination itself, and not only its parent."""
+    if request.dest is None or needs_name(request):
+        return False
+    return request.destination == behind_symlink(Path(os.path.abspath(request.dest)))  # noqa: PTH100
 
 
 def with_remedy(error: Occupied, request: ResolvedRequest) -> Occupied:
@@ -144,7 +178,7 @@ def with_remedy(error: Occupied, request: ResolvedRequest) -> Occupied:
     if needs_name(request):  # the version has named this directory already
         error.message = error.message.replace(f". {INTO}", "")
         error.args = (error.message,)
-    if not borrows_name(request):
+    if not borrows_name(request) or request.options.update:
         return error
     itself = f"-o {shlex.quote(str(request.destination))}"
     return Occupied(f"{error}. A content id also needs the path itself: {itself}")

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 
 from peer.content.manifest import Manifest
 from peer.fetching.cancelling import reading_until
-from peer.fetching.destinations import Destinations, with_remedy
+from peer.fetching.destinations import Destinations, kind_of, with_remedy
 from peer.fetching.left_partials import offer_left_partial
 from peer.fetching.moving_on import moving_on
 from peer.fetching.resolver import Resolved, Resolver
@@ -26,7 +26,7 @@ from peer.fetching.seeds import Seeds
 from peer.fetching.sources import NO_LINK, Sources
 from peer.fetching.work import Work
 from peer.files.destination import Occupied
-from peer.files.leftovers import Relay
+from peer.files.leftovers import Relay, lack_of_room
 from peer.files.local_copy import LocalCopy
 from peer.files.missing import NoSuchVersion
 from peer.files.partial import BeingFetched, PartialChanged
@@ -41,6 +41,7 @@ from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 if TYPE_CHECKING:
+    from peer.fetching.updating import Updating
     from peer.files.live import Live
 
 T = TypeVar("T")
@@ -100,10 +101,10 @@ class Fetcher:
         fetched = self._moving_on(request, found, attempt)
         if fetched.missing and not request.follows:
             with LATE_IMPORT:
-                from peer.fetching.live_versions import not_served, update_remedy
+                from peer.fetching.live_versions import incomplete, update_remedy
                 from peer.fetching.moving_on import passed_over
             newer = passed_over(self.sources.trackers, request, found)
-            raise not_served(fetched, update_remedy(newer))
+            raise incomplete(fetched, update_remedy(newer))
         return fetched
 
     def _moving_on(
@@ -159,12 +160,7 @@ class Fetcher:
         """Bring one version to its destination, and serve it if the request seeds."""
         request = self.destinations.with_records(wanted)
         try:
-            if wanted.follows:
-                with LATE_IMPORT:
-                    from peer.fetching.followed import obtain_followed
-                files, fetched = obtain_followed(self.sources, request, self._obtain)
-            else:
-                files, fetched = self._obtain(request)
+            files, fetched = self._obtain(request)
         except Occupied as error:
             if (explained := with_remedy(error, wanted)) is error:
                 raise
@@ -178,6 +174,9 @@ class Fetcher:
         finally:
             if request.options.inventory is not None:
                 request.options.inventory.forget()
+        if (owned := request.options.owned) is not None:
+            fetched = owned.added_to(fetched)
+            owned.note_unchanged()
         if (live := wanted.options.live) is not None:
             with LATE_IMPORT:
                 from peer.fetching.live_versions import with_left_out
@@ -203,14 +202,16 @@ class Fetcher:
             copy = replace(copy, published=partial(self.sources.manifest, request))
         if request.options.update:
             copy = replace(copy, inventory=request.options.inventory)
-        repairs = 0
+        repairs, live = 0, request.options.live
+        copy.wait_for_others()
+        updating = self._updating(request, copy)
         while True:
-            if request.options.live is not None:
-                request.options.live.begin()
-            copy.wait_for_others()
+            if live is not None:
+                live.begin()
             if request.cancelled() and not os.path.lexists(path):
                 raise Cancelled(f"cancelled; {path} was not created")
-            if whole and (there := self._find(request, copy)) is not None:
+            find = partial(self._find, request)
+            if whole and (there := updating.find(find) if updating else find(copy)) is not None:
                 return there
             transfer = self.sources.choose(self._resuming(self.sources.with_earlier(request)))
             try:
@@ -218,18 +219,38 @@ class Fetcher:
             except BeingFetched:  # another fetch began a moment before
                 if request.stopped():
                     raise
+                copy.wait_for_others()
             except PartialChanged as error:
                 if (repairs := repairs + 1) > REPAIRS_MAX or request.stopped():
                     raise
                 _log.warning("%s; fetching again what is damaged", error)
-            except LocalError:
-                if not whole or request.stopped() or (there := copy.find()) is None:
+            except LocalError as error:
+                if request.stopped():
+                    raise
+                if live is not None and (cause := lack_of_room(error)):
+                    if live.room.make_do(cause):
+                        continue
+                    raise
+                if not whole or (there := updating.find(find) if updating else copy.find()) is None:
                     raise
                 return there  # another fetch finished a moment before
             else:
+                if live and updating and not request.follows and live.room.has_gained():
+                    continue
                 store = transfer.store if request.seed else None
                 # Without the files that are elsewhere on this machine, there is nothing to serve.
                 return store.scanned() if store and store.selected.whole else None, fetched
+
+    def _updating(self, request: ResolvedRequest, copy: LocalCopy) -> Updating | None:
+        """Apply the rule for folders, if the request is an update that it concerns."""
+        if (owned := request.options.owned) is None or not request.options.update:
+            return None
+        if kind_of(request.record) is None and not request.follows and copy.path.is_file():
+            return None  # it may be a single file; a directory would set this one aside
+        with LATE_IMPORT:
+            from peer.fetching.updating import Updating
+        (updating := Updating(self.sources, request, owned, copy)).apply_rule()
+        return updating
 
     def _resuming(self, request: ResolvedRequest) -> ResolvedRequest:
         """Return the request with what earlier versions have left for it."""
@@ -248,9 +269,6 @@ class Fetcher:
         None. Hard links to the store are not hashed."""
         if request.link and not request.verify and not request.seed:
             return self.sources.local.find_linked(request, copy)
-        options = request.options
-        if options.live and options.written and request.content in options.written.manifests:
-            return None  # the follower has looked at its own files, and a scan would read all
         there = copy.find()
         return None if there and self.sources.must_unlink(request) else there
 

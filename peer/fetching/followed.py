@@ -1,112 +1,27 @@
-"""Fetches to the destination of a follower, where only what earlier versions wrote may change."""
+"""Finds a recorded version at its destination, beside the user's files and edits."""
 
 from __future__ import annotations
 
 import os
 from collections.abc import Callable
-from contextlib import suppress
-from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
 from peer.content.manifest import Manifest
-from peer.fetching.sources import Sources
-from peer.files.destination import exists, explained, is_vacant
-from peer.files.inventory import Inventory
-from peer.files.keeping import recover
+from peer.files.destination import exists, is_vacant, part_path
+from peer.files.known_files import KnownFiles
 from peer.files.listing import SourceFile
 from peer.files.live import Live
 from peer.files.scan import Scanned
-from peer.files.written import KnownFiles, WrittenVersions
+from peer.files.volume import volume_at
+from peer.files.written import WrittenVersions
 from peer.progress import Fetched
 from peer.transfer.download.request import ResolvedRequest
-from tracker_raft.errors import LocalError, P2PError
-from tracker_raft.protocol.commands import ContentId, FileRecord
-
-ASK_S = 2.0
-MANIFESTS_MAX = 5
-"""A follower reads the file lists of at most this many earlier versions."""
+from tracker_raft.errors import LocalError
+from tracker_raft.protocol.commands import ContentId
 
 
-def obtain_followed(
-    sources: Sources,
-    request: ResolvedRequest,
-    obtain: Callable[[ResolvedRequest], tuple[Scanned | None, Fetched]],
-) -> tuple[Scanned | None, Fetched]:
-    """Bring the content to a follower's destination with ``obtain``, unless it is there. The
-    request has the records of that destination."""
-    place, written = request.destination, request.options.written
-    assert written is not None
-    if (live := request.options.live) is not None:
-        written.pin()  # a version that is only recognised has no edits that stay
-    _recognise_earlier(sources, request, written)
-    if request.link:
-        there = None
-    elif live is not None and written.settled.content == request.content:
-        there = with_edits(request, written, live)
-        if there is not None and not sources.must_unlink(request):
-            return there
-    else:
-        there = among_others(request, written)
-    if there is not None and sources.must_unlink(request):
-        there = None
-    files, fetched = there or obtain(request)
-    if fetched.already_there and files is not None:
-        with explained(f"write {place}"):
-            recover(place, files.manifest, written)
-    return files, fetched
-
-
-def _recognise_earlier(
-    sources: Sources, request: ResolvedRequest, written: WrittenVersions
-) -> None:
-    """Add to ``written`` the earlier versions of the name whose files may be at the destination.
-    The trackers are asked only if the destination has no such record yet."""
-    place = request.destination
-    inventory = request.options.inventory or Inventory(place)
-    last = inventory.version
-    if last is not None and last.id not in written.manifests and inventory.is_of_this_name:
-        written.add(last)  # a fetch has made or updated this copy
-    if written.manifests:
-        return
-    if request.record is None or request.offline:
-        return
-    earlier: list[FileRecord] = []
-    with suppress(P2PError, OSError):
-        if exists(place) and not is_vacant(place):
-            found = sources.trackers.versions(request.record.name, deadline_s=ASK_S)
-            earlier = [one for one in reversed(found) if one.content != request.content]
-    contents = {bytes(one.content) for one in earlier}
-    for piece_bytes in {one.piece_bytes for one in earlier}:
-        with suppress(P2PError, OSError):
-            here = inventory.scan(piece_bytes, partial(_check_stop, request))
-            if here.manifest.id in contents:
-                written.add(here.manifest)
-                return
-    for record in earlier[:MANIFESTS_MAX] if place.is_dir() else ():
-        with suppress(P2PError):
-            if (
-                not request.stopped()
-                and (manifest := _manifest_of(sources, request, record)) is not None
-            ):
-                written.add(manifest)
-
-
-def _manifest_of(
-    sources: Sources, request: ResolvedRequest, earlier: FileRecord
-) -> Manifest | None:
-    content = earlier.content
-    if (
-        not sources.host.has(content)
-        and not sources.trackers.peers(content, deadline_s=ASK_S).peers
-    ):
-        return None
-    return sources.manifest(
-        replace(request, content=content, record=earlier, stall_timeout_s=ASK_S)
-    )
-
-
-def _check_stop(request: ResolvedRequest, _done: int = 0, _total: int = 0) -> None:
+def _check_stop(request: ResolvedRequest) -> None:
     if request.stopped():
         raise LocalError("stopped")
 
@@ -114,13 +29,14 @@ def _check_stop(request: ResolvedRequest, _done: int = 0, _total: int = 0) -> No
 def among_others(
     request: ResolvedRequest, written: WrittenVersions
 ) -> tuple[Scanned, Fetched] | None:
-    """Return the version if the follower wrote it and it is intact, whatever lies beside it."""
+    """Return the version if a fetch wrote it and it is intact, whatever lies beside it."""
     manifest, top = written.manifests.get(bytes(request.content)), request.destination
     inventory, stop = request.options.inventory, partial(_check_stop, request)
     if manifest is None or inventory is None or not _has_rest(manifest, top):
         return None
+    by_mode = not request.follows and volume_at(part_path(top, b"").parent).keeps_modes
     try:
-        if any(inventory.absent_and_different(manifest, stop, needs_all=True)):
+        if any(inventory.absent_and_different(manifest, stop, needs_all=True, by_mode=by_mode)):
             return None
     except LocalError:
         return None

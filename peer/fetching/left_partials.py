@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import Final
 
 from peer.files.destination import is_left_by_fetch, part_path, partials_at, partials_of_others
-from peer.files.leftovers import Relay, existing_partial, names_of_replaced, owner_of
+from peer.files.leftovers import Relay, existing_partial, names_of_replaced, owner_of, remove_probes
 from peer.files.partial import allocated_bytes, is_held, remove_left
 from peer.files.volume import volume_at
 from peer.progress import Fetched
@@ -62,6 +62,8 @@ def clear_left_partials(trackers: Trackers, request: FetchRequest, fetched: Fetc
     superseded = cache(partial(_of_earlier_versions, trackers, request, fetched.path, record))
     is_crowded = _is_crowded(fetched.path)
     others = {*(superseded() if is_crowded else partials_of_others(fetched.path, fetched.content))}
+    if not is_crowded:
+        remove_probes(fetched.path)
     # This fetch may have passed over a partial of its own content, such as one of release 0.8.0.
     with suppress(OSError):
         if is_left_by_fetch(str(usual := part_path(fetched.path, fetched.content)), usual.name):

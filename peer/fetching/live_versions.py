@@ -9,12 +9,14 @@ from dataclasses import replace
 from functools import partial
 from typing import Final
 
-from peer.files.live import Live
+from peer.content.paths import is_within, topmost
+from peer.files.destination import NoSpace
+from peer.files.live import NO_ROOM, Live
 from peer.progress import Fetched
 from peer.trackers import Trackers
 from peer.transfer.download.downloader import NoSource
 from peer.transfer.download.request import FetchRequest
-from tracker_raft.errors import P2PError
+from tracker_raft.errors import LocalError, P2PError
 from tracker_raft.protocol.commands import FileRecord, parse_content_hex
 from tracker_raft.support.output.units import first_few
 
@@ -42,19 +44,31 @@ def with_left_out(fetched: Fetched, live: Live) -> Fetched:
         fetched,
         missing=(*sorted(live.missing),),
         edited=(*sorted(live.edited),),
+        refused=(*sorted(live.refused.items()),),
         bytes_resumed=min(fetched.bytes_resumed, fetched.bytes),
     )
 
 
-def not_served(fetched: Fetched, remedy: str = "") -> NoSource:
-    """Return the error about the missing files of ``fetched``."""
-    named = first_few([*map(repr, fetched.missing)], NAMED_MAX)
-    error = NoSource(
-        f"no peer has {named}; the owner is still writing, or has left. All other files are in "
-        f"{fetched.path}{remedy}"
-    )
+def incomplete(fetched: Fetched, remedy: str = "") -> NoSource | LocalError:
+    """Return the error about the missing entries of ``fetched``, with the cause of each."""
+    refused, by_cause = dict(fetched.refused), dict[str, list[str]]()
+    for path in sorted(topmost({*refused})):
+        by_cause.setdefault(refused[path], []).append(path)
+    said = [_with_cause(paths, cause) for cause, paths in by_cause.items()]
+    if unserved := [path for path in fetched.missing if not is_within(path, refused)]:
+        named = first_few([*map(repr, unserved)], NAMED_MAX)
+        said.append(f"no peer has {named}; the owner is still writing, or has left")
+    text = f"{'; '.join(said)}. All other files are in {fetched.path}{remedy}"
+    if refused:
+        return (NoSpace if any(x.startswith(NO_ROOM) for x in by_cause) else LocalError)(text)
+    error = NoSource(text)
     error.missing = fetched.missing
     return error
+
+
+def _with_cause(paths: list[str], cause: str) -> str:
+    others = f", as with {first_few([*map(repr, paths[1:])], NAMED_MAX)}" if paths[1:] else ""
+    return f"{paths[0]!r} {cause}{others}"
 
 
 def update_remedy(newer: FileRecord | None) -> str:

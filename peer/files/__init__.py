@@ -17,29 +17,38 @@ Modules, in reading order
 These modules fetch:
 
 1. :mod:`.store` verifies and writes pieces into the :mod:`.partial`, after :mod:`.destination` has
-   checked the path. :mod:`.writeback` sends them to the disk early, to shorten the last sync.
-   :mod:`.linked_folders` finds the folder behind a destination that is a symlink.
-   :mod:`.leftovers` keeps the partials of earlier fetches out of the way, and :mod:`.locking`
-   keeps running ones apart. :mod:`.volume` learns what the destination's volume can do, and
-   :mod:`.staging` serves one that cannot write in place.
+   checked the path, and :mod:`.names` those inside. :mod:`.writeback` sends them to the disk early,
+   to shorten the last sync. :mod:`.linked_folders` finds the folder behind a destination that is a
+   symlink. :mod:`.leftovers` keeps the partials of earlier fetches out of the way, and
+   :mod:`.locking` keeps running ones apart. :mod:`.volume` learns what the destination's volume can
+   do, and :mod:`.staging` serves one that cannot write in place.
 2. :mod:`.resume` finds pieces that are on disk already, and :mod:`.local_copy` a whole content.
    :mod:`.equal_pieces` finds those that need not travel twice, and :mod:`.carrying` those in the
    partial of a version that was given up.
 3. :mod:`.touches` tells which files something else may have changed, and :mod:`.verification`
    hashes those again.
-4. :mod:`.delivery` syncs the content, and :mod:`.kept_rights` gives it the destination's rights.
-5. :mod:`.final_name` moves the content to its destination, and :mod:`.merging` moves a selected
-   part of it. :mod:`.deletions` reports what an update deletes. :mod:`.keeping` moves it for a
-   follower, which replaces only the files that :mod:`.written` recognises. It replaces single files
-   with :mod:`.displacing`. :mod:`.read_gate` pauses uploads during the move.
-6. :mod:`.live` holds what the fetch of a live version leaves out. :mod:`.unfinished` keeps the
-   pieces of those files, and :mod:`.settled` tells a follower's user's edit from the owner's.
+4. :mod:`.delivery` syncs the content with :mod:`.syncing`, and :mod:`.kept_rights` gives it the
+   destination's rights.
+5. :mod:`.final_name` moves a first copy to its destination, and :mod:`.keeping` an update. That
+   replaces directories with :mod:`.swapping` and :mod:`.moving_along`, and single files with
+   :mod:`.displacing`. :mod:`.read_gate` pauses uploads during the move.
+6. :mod:`.live` holds what the fetch of a live version leaves out, and :mod:`.refusals` finds what
+   its destination cannot take. :mod:`.unfinished` keeps the pieces of those files, and
+   :mod:`.settled` tells the edit of a subscriber's user from the owner's.
+
+These modules let an update destroy only what a fetch has written:
+
+1. :mod:`.written` records that, in a place that :mod:`.records` gives. :mod:`.known_files`
+   recognises those files on disk.
+2. :mod:`.folder_rule` decides before an update which record counts. :mod:`.ownership` holds the
+   result for one fetch, and keeps the record true.
 
 These modules let an update leave the unchanged files alone:
 
-1. :mod:`.update` compares the destination with the version, by a :mod:`.survey` of its entries.
-   :mod:`.steps` chooses the renames for their :mod:`.differences`, and :mod:`.turns` keeps two
-   updates from mixing their versions.
+1. :mod:`.update` decides what stays, from a :mod:`.comparison` of the version with a :mod:`.survey`
+   of the destination. :mod:`.renames` finds files that only get another path. :mod:`.steps` chooses
+   the renames for the :mod:`.differences`, within the :mod:`.wholes` that patterns select.
+   :mod:`.turns` keeps two updates from mixing their versions.
 2. :mod:`.inventory` knows the bytes of the files from their :mod:`.stamps`, and :mod:`.arrivals`
    adds the new files to it.
 

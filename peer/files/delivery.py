@@ -5,51 +5,59 @@ Rules
 * Files that replace something are synced before they move, and their directory afterwards. So a
   power cut leaves old or new bytes. Other files are synced only on request, as with ``cp``.
 * They have the destination's rights before they move (:mod:`peer.files.kept_rights`).
-* An update leaves the files alone that are right already (:mod:`peer.files.update`).
+* An update leaves the files alone that are right already (:mod:`peer.files.update`), and destroys
+  only those that it may (:mod:`peer.files.keeping`).
+* What a fetch of a directory or a subscriber writes is recorded (:mod:`peer.files.ownership`).
 * For a live version, and where a volume cannot really rename a directory, each file moves in its
-  own step. A follower always syncs a live version, or a power cut would look like its user's edit.
+  own step. A subscriber always syncs a live version, or a power cut would look like an edit.
 * A command that is asked to stop must leave no mix of two versions. So callers move and settle
   inside :func:`~tracker_raft.support.system.stopping.finishing`.
 """
 
 from __future__ import annotations
 
-import logging
 import os
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from functools import cached_property
-from itertools import chain, islice
+from itertools import chain
 from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO, Final
 
+from peer.content.file_filter import split_patterns
 from peer.content.manifest import Kind, Manifest
+from peer.content.paths import is_within
 from peer.files import failpoints
-from peer.files.destination import check_at_the_end, exists, is_directory, is_vacant
+from peer.files.destination import (
+    check_at_the_end,
+    exists,
+    is_directory,
+    is_no_content,
+    is_vacant,
+    must_stay,
+)
 from peer.files.final_name import give_name
 from peer.files.kept_rights import KeptRights, give_on, warn_of_lost_access
-from peer.files.leftovers import name_for_replaced, remove_leftovers
-from peer.files.mounts import syncs_as_a_whole
-from peer.files.open_files import sync_name, sync_open, sync_path
+from peer.files.leftovers import leave_replaced, remove_leftovers, written_stamp
+from peer.files.names import check_names
+from peer.files.open_files import sync_name, sync_open
 from peer.files.partial import Partial
 from peer.files.removal import directories_below, files_below, remove
+from peer.files.selection import Selection
+from peer.files.syncing import sync_all
 from peer.files.volume import local_volume, moves_directories, volume_at
-from tracker_raft.support.system import syscalls
 from tracker_raft.support.system.late_imports import LATE_IMPORT
 from tracker_raft.support.system.rights import rights_at
 
 if TYPE_CHECKING:
     from peer.files.arrivals import Arrivals
     from peer.files.inventory import Inventory, OnPiece
+    from peer.files.keeping import Switch
     from peer.files.live import Live
+    from peer.files.ownership import Ownership
     from peer.files.update import Update
-    from peer.files.written import WrittenVersions
 
-SYNCED_ENTRIES_MAX: Final = 256
-"""For more entries, one sync of the file system is faster, though it waits for other writers."""
 _DESCRIPTORS: Final = Path("/proc/self/fd")
-
-_log = logging.getLogger(__name__)
 
 
 class Delivery:
@@ -72,15 +80,17 @@ class Delivery:
         include: Sequence[str],
         update: bool,
         durable: bool,
-        written: WrittenVersions | None,
+        owned: Ownership | None,
         inventory: Inventory | None = None,
         links: bool = False,
         live: Live | None = None,
     ) -> None:
         self._partial, self._source, self._destination = partial, source, destination
-        self._manifest, self._include, self._written = manifest, include, written
+        self._manifest, self._include = manifest, include
+        self._is_tree, follows = manifest.kind is Kind.TREE, owned is not None and owned.follows
+        self._owned = owned if self._is_tree or follows else None  # like cp, get replaces a file
         self._update, self._links, self._live = update, links, live
-        self._durable = durable or (live is not None and written is not None)
+        self._durable = durable or (live is not None and follows)
         self._volume = partial.volume
         self._is_synced = self._old_is_left = self._has_moved = False
         self._rights: KeptRights | None = None
@@ -88,48 +98,95 @@ class Delivery:
         self.changes: Update | None = None
         """The comparison with the files that are replaced, if there are any."""
         self._arrivals: Arrivals | None = None
+        self._link_stamps: dict[str, tuple[int, ...]] = {}
         self._held = ExitStack()
 
     def begin(self, on_piece: OnPiece) -> None:
-        """Clear up after a killed follower, and narrow the partial to what the destination lacks.
+        """Refuse what the volume cannot hold, and narrow the partial to what the destination lacks.
         Call it before the free space is checked. ``on_piece`` may raise to end the hashing."""
-        if self._written is not None:
+        live = self._live if self._is_tree else None
+        if live is None:
+            check_names(self._manifest, self._partial.path)
+        else:
             with LATE_IMPORT:
-                from peer.files.keeping import clear_killed_switch  # only followers load it
-            clear_killed_switch(self._destination, self._manifest, self._written)
-        if self._replaces() and not self._links:
-            self._compare(on_piece)
-        if self.inventory is not None:
+                from peer.files.refusals import refused_paths  # most versions are not live
+            written = None if self._owned is None else self._owned.written
+            live.refuse(self._manifest, refused_paths(self._manifest, self._partial.path, written))
+            live.refuse(self._manifest, live.room.crowded_out)
+        self._clear_killed_switch()
+        if self._replaces() and (self._is_tree or not self._links):
+            self._partial.narrow(self._compare().begin(on_piece))
+        if live is not None:
+            self._leave_out_refused(live)
+        if self.inventory is not None and not self._links:
             with LATE_IMPORT:
                 from peer.files.arrivals import Arrivals  # a small first copy needs none
             self._arrivals = Arrivals(self.inventory)
 
-    def _compare(self, on_piece: OnPiece) -> None:
+    def _clear_killed_switch(self) -> None:
+        if self._owned is not None and self._update:
+            with LATE_IMPORT:
+                from peer.files.keeping import clear_killed_switch  # only an update loads it
+            clear_killed_switch(self._owned)
+
+    @property
+    def _protecting(self) -> Ownership | None:
+        """The terms that protect the user's files, or None if every file may go."""
+        return None if self._owned is None or self._owned.deletes else self._owned
+
+    def _compare(self) -> Update:
         with LATE_IMPORT:
             from peer.files.inventory import Inventory
             from peer.files.update import Update
-        written = self._written
-        self.inventory = self.inventory or Inventory(
-            self._destination, manifests=None if written is None else written.manifests
-        )
+        manifests = None if self._owned is None else self._owned.written.manifests
+        self.inventory = self.inventory or Inventory(self._destination, manifests=manifests)
         self.changes = Update(
-            *(self.inventory, self._partial, self._manifest),
+            self.inventory,
+            self._partial,
+            self._manifest,
             include=self._include,
-            written=written,
+            owned=self._protecting,
             by_file=self._by_file,
+            links=self._links,
             live=self._live,
         )
-        self._partial.narrow(self.changes.begin(on_piece))
+        return self.changes
+
+    def _leave_out_refused(self, live: Live) -> None:
+        with LATE_IMPORT:
+            from peer.files.refusals import refused_arrivals
+        manifest, partial, changes = self._manifest, self._partial, self.changes
+        partial.narrow(live.without_left_out(manifest, partial.selected))
+        found = None if changes is None else changes.first.found
+        renamed = () if changes is None else changes.renamed
+        live.refuse(manifest, refused_arrivals(manifest, partial, found, renamed))
+        partial.narrow(live.without_left_out(manifest, partial.selected))
+        early = [] if changes is None else changes.removable_early()
+        if live.room.deletes_first and early:
+            self._switch().remove_early(early)
+            gone = [path for path in early if not os.path.lexists(self._destination / path)]
+            if self._owned is not None:
+                self._owned.report(gone, [])
+        entries = (manifest.files[number] for number in partial.selected.files)
+        live.room.plan({one.path: one.size for one in entries}, can_delete=bool(early))
+
+    def note_room(self, free_bytes: int) -> None:
+        """Note that the files do not fit into ``free_bytes``, so that a live version's next attempt
+        can choose those that do."""
+        if self._live is not None:
+            self._live.room.free_bytes = free_bytes
 
     @cached_property
     def _by_file(self) -> bool:
-        is_doubtful = self._manifest.kind is Kind.TREE and not self._volume.is_plain
+        is_doubtful = self._is_tree and not self._volume.is_plain
         return is_doubtful and not moves_directories(self._source.parent)
 
     def verified(self, file: int, status: os.stat_result) -> None:
         """Note the status in which a file of the partial is right. Any thread may call it."""
         if self._arrivals is not None:
             self._arrivals.verified(self._manifest.files[file].path, status)
+        elif self._links and status.st_nlink > 1:
+            self._link_stamps[self._manifest.files[file].path] = written_stamp(status)
 
     def syncs(self) -> bool:
         """Return whether the files must be on disk before they move."""
@@ -144,28 +201,34 @@ class Delivery:
         self._manifest = self._manifest.final()
         self._sync_once()
         failpoints.reach("finish.synced")
+        if self.changes is not None:
+            self.changes.hash_destroyed(on_piece)
         confirm()
         self._sync_once()  # the destination may have appeared meanwhile
-        is_tree = self._manifest.kind is Kind.TREE
-        if is_tree and self._update and exists(self._destination):
+        if self._is_tree and self._update and exists(self._destination):
             with LATE_IMPORT:
                 from peer.files.turns import turn_at
             self._held.enter_context(turn_at(self._destination, self._partial.path, on_piece))
         if self._update:
-            check_at_the_end(self._destination, tree=is_tree)
-        if self.changes is not None and self._arrivals is not None:
-            self._complete(self.changes, self._arrivals, on_piece)
+            check_at_the_end(self._destination, tree=self._is_tree)
+        if self._owned is not None:
+            self._owned.written.load()
+        if self.changes is None and self._is_tree and self._replaces():
+            self._compare()
+        if self.changes is not None:
+            self._complete(self.changes, on_piece)
         if self._source == self._partial.path:
             self._give_rights()
         if self._arrivals is not None:
             self._arrivals.before_move(is_update=self._update)
 
-    def _complete(self, changes: Update, arrivals: Arrivals, on_piece: OnPiece) -> None:
+    def _complete(self, changes: Update, on_piece: OnPiece) -> None:
         directories = changes.complete(self._manifest, on_piece)
         failpoints.reach("update.linked")
-        arrivals.keep_only(changes.arriving)
-        for path in changes.arriving:
-            arrivals.set_time(path, self._partial.path_of(path), changes.old_time(path))
+        if (arrivals := self._arrivals) is not None:
+            arrivals.keep_only(changes.arriving)
+            for path in changes.arriving:
+                arrivals.set_time(path, self._partial.path_of(path), changes.old_time(path))
         self._sync(directories)
 
     def sync_ahead(self) -> None:
@@ -179,7 +242,8 @@ class Delivery:
         if not self._is_synced and self.syncs():
             self._sync(self._entries())
             if self.changes is not None and self.inventory is not None:
-                self.inventory.sync(self.changes.staying, is_plain=self._volume.is_plain)
+                staying = self.changes.staying.union(self.changes.renamed.values())
+                self.inventory.sync(staying, is_plain=self._volume.is_plain)
             self._is_synced = True
 
     def _entries(self) -> Iterator[str]:
@@ -205,37 +269,64 @@ class Delivery:
             sync_open(self._partial.fileno())
 
     def move(self) -> None:
-        """Give the files their final names."""
-        source, final, durable = self._source, self._destination, self._is_synced
-        changes, by_file = self.changes, self._by_file
-        if self._written is None:
-            by_file |= self._live is not None and changes is None and is_directory(final)
-        if self._written is None and not self._update:
-            left = give_name(source, final, update=False, by_file=by_file)
-        elif self._written is None:
-            with LATE_IMPORT:
-                from peer.files.merging import deliver  # only an update merges
-            left = deliver(
-                *(source, final, self._include),
-                update=self._update,
-                durable=durable,
-                by_file=by_file,
-                steps=None if changes is None else changes.steps,
-            )
-        else:
-            with LATE_IMPORT:
-                from peer.files.keeping import deliver_keeping
-            left = deliver_keeping(
-                *(source, final, self._manifest, self._written),
-                durable=durable,
-                by_file=by_file,
-                step="" if changes is None else changes.only_step,
-                staying=() if changes is None else changes.staying,
-                inventory=self.inventory,
-                live=self._live,
-            )
-        self._old_is_left, self._has_moved = left, True
+        """Give the files their final names, and record them."""
+        owned, changes, live = self._owned, self.changes, self._live
+        selects = Selection(*split_patterns(self._include)).takes if self._include else None
+        unwritten: set[str] = set()
+        if not self._update:
+            by_file = self._by_file or (live is not None and is_directory(self._destination))
+            give_name(self._source, self._destination, by_file=by_file)
+        if owned is not None:
+            owned.written.syncs = self._is_synced
+            if not self._replaces():
+                owned.written.forget()
+            elif changes is not None:
+                unwritten = owned.unwritten_among(changes.already_right(), self.inventory)
+            if self._update:
+                owned.begin_update(self._manifest, selects, unwritten, is_live=live is not None)
+        if self._update:
+            self._move_update()
+        self._has_moved = True
+        if owned is not None:
+            missing, edited = (None, set()) if live is None else (live.missing, live.edited)
+            links = self._link_stamps
+            owned.end(self._manifest, selects, unwritten, links, missing=missing, edited=edited)
         failpoints.reach("finish.moved")
+
+    def _move_update(self) -> None:
+        with LATE_IMPORT:
+            from peer.files.moving_along import MovingAlong
+            from peer.files.steps import Plan
+        owned, changes, final = self._owned, self.changes, self._destination
+        if changes is None:
+            is_whole = self._is_tree and self._live is None and not self._by_file
+            plan = Plan([""], merges=not is_whole or (exists(final) and must_stay(final)))
+            self._old_is_left = self._switch().run(
+                self._source, plan, MovingAlong(), durable=self._is_synced
+            )
+            return
+        deleted = changes.deleted()
+        overwritten = changes.overwritten() if owned is not None and owned.taken_from else []
+        self._old_is_left = self._switch().run(
+            self._source, changes.plan, changes.moved, durable=self._is_synced
+        )
+        if owned is not None:
+            refused = {} if self._live is None else self._live.refused
+            owned.report([x for x in deleted if not is_within(x.rstrip("/"), refused)], overwritten)
+            own = (path for path in changes.last.own if not is_no_content(path))
+            owned.own_files = [path for path in own if os.path.lexists(final / path)]
+
+    def _switch(self) -> Switch:
+        with LATE_IMPORT:
+            from peer.files.keeping import Switch
+        return Switch(
+            self._destination,
+            self._manifest,
+            self._owned,
+            self.inventory,
+            live=self._live,
+            by_file=self._by_file,
+        )
 
     def settle(self) -> None:
         """Sync the new names, and then remove what they have replaced."""
@@ -247,13 +338,7 @@ class Delivery:
             if source.parent != final:
                 sync_name(final)
         if self._old_is_left and not remove(source):
-            with suppress(OSError):  # the next fetch of this content needs the name
-                source = source.rename(name_for_replaced(final))
-            _log.warning(
-                "the replaced version, %s, cannot be removed; a program may have its files open. "
-                "Later fetches try again, or you can delete it",
-                source,
-            )
+            leave_replaced(source, final)
         if source.parent == final:  # programs would take them for files of the version
             remove_leftovers(final)
         failpoints.reach("finish.cleared")
@@ -270,25 +355,8 @@ class Delivery:
 
     def forget(self) -> None:
         """Drop what is known about each file. An ended download lasts until the next collection of
-        reference cycles, and a follower may have had many by then."""
+        reference cycles, and a subscriber may have had many by then."""
         self.changes = self._arrivals = None
-
-
-def sync_all(
-    places: Iterable[str], near: Path, *, is_plain: bool, may_be_gone: bool = False
-) -> None:
-    """Sync files and directories on the volume of ``near``. ``may_be_gone`` passes over those that
-    cannot be opened. Raises :class:`OSError`."""
-    first = [*islice(places := iter(places), SYNCED_ENTRIES_MAX + 1)]
-    if len(first) > SYNCED_ENTRIES_MAX and is_plain and syncs_as_a_whole(str(near)):
-        syscalls.sync_file_system(near)
-        return
-    for place in chain(first, places):
-        try:
-            sync_path(place)
-        except (FileNotFoundError, NotADirectoryError, PermissionError):
-            if not may_be_gone:
-                raise
 
 
 @contextmanager

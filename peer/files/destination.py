@@ -4,17 +4,16 @@
 
 Rules
 -----
-* What the file system cannot hold is refused by name before anything is written: names and paths
-  that are too long, names that differ only in case where that is ignored, more bytes than are free.
+* What the file system cannot hold is refused by name before anything is written: the paths that
+  :mod:`peer.files.names` finds, and more bytes than are free.
 * An existing destination is replaced only on request. At every moment it is the old content or the
   new one.
 * An empty directory is a valid destination. It stays, and the entries move into it.
 * Only files and directories are replaced, never a device, a pipe, a socket or a link.
 * A symlink that the user has named stands for its folder (:mod:`peer.files.linked_folders`).
 * A directory that is a mount point cannot be renamed, so its entries are replaced one by one, and
-  the partial is inside it. A directory that cannot be renamed for another reason, such as one from
-  the lower layer of an overlay, is removed when the new one is complete. These two replacements are
-  not atomic.
+  the partial is inside it. So are those of a directory from the lower layer of an overlay. These
+  two replacements are not atomic.
 """
 
 # pathlib costs as much as the system calls of a small file:
@@ -29,29 +28,26 @@ import re
 import shlex
 import stat
 import sys
-import unicodedata
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from peer.content.manifest import Manifest, parents_of
 from peer.files.mounts import is_mount_point, keeps_modes, keeps_names, mount_below, type_name
-from peer.files.volume import ignores_case, takes_files
+from peer.files.volume import takes_files
 from tracker_raft.errors import BadRequest, LocalError
 from tracker_raft.protocol.commands import FileRecord, parse_content_hex, split_reference
 from tracker_raft.support.system.late_imports import LATE_IMPORT
-from tracker_raft.support.system.streams import UTF8_HINT, names_are_utf8
+from tracker_raft.support.system.streams import UTF8_HINT
 
 if TYPE_CHECKING:
     from peer.files.live import Live
+    from peer.files.ownership import Ownership
 
 PART_NAME_BYTES_MAX = 200
 """The most bytes of the final name that go into the temporary name, which must stay below 255
 bytes."""
-PATH_BYTES_MAX = 4095 if sys.platform == "linux" else 1023
-"""The system's limit for one path."""
-
 _PARTIAL = re.compile(r"\..*\.[0-9a-f]{8}\.part(\.old)?", re.DOTALL)
+_OF_THE_VOLUME = re.compile(r"lost\+found|\.nfs[0-9a-f]{8,}|\.fuse_hidden[0-9a-f]{16}")
 _BSD_FLAG_TOOLS = ("ls -ldO", "chflags")
 
 FreeBytes = Callable[[Path], int]
@@ -60,14 +56,15 @@ INTO = "To write below it, under the version's name: end the path with '/'"
 
 
 class NoSpace(LocalError):
-    """The files of a fetch do not fit on the disk of its destination, so nothing was fetched. A
-    repeat helps once there is room. A disk that fills up during the fetch raises a plain
+    """The files of a fetch do not fit on the disk of its destination, so nothing was fetched. Of a
+    live version, those that fit have arrived. A repeat helps once there is room. A disk that fills
+    up during the fetch of any other version raises a plain
     :class:`~tracker_raft.errors.LocalError`."""
 
 
 class Occupied(LocalError):
     """The destination of a fetch has other files, and is unchanged. A repeat helps only with
-    ``update=True``, which replaces them."""
+    another destination, or with the option that the message names."""
 
 
 def free_bytes(directory: Path) -> int:
@@ -225,7 +222,7 @@ def is_vacant(path: Path) -> bool:
 
 def must_stay(directory: Path) -> bool:
     """Return whether this directory cannot be exchanged for another one, or not without harm."""
-    return _holds_its_partial(directory) or _works_in(directory)
+    return _holds_its_partial(directory) or works_in(directory)
 
 
 def _holds_its_partial(destination: Path) -> bool:
@@ -252,16 +249,19 @@ def require_directory(path: Path) -> None:
 
 
 def check_destination(
-    destination: Path, *, update: bool = False, keeps: bool = False, live: Live | None = None
+    destination: Path,
+    *,
+    update: bool = False,
+    owned: Ownership | None = None,
+    live: Live | None = None,
 ) -> None:
     """Refuse a destination that could not be written at the end, before anything is fetched.
 
     Raises :class:`LocalError` if the destination exists (with ``update``: if it is the working
     directory), or if its directory is missing or read-only. An empty directory is accepted.
-    ``keeps`` says that a follower writes, which need not replace a directory as a whole.
-    ``live`` is given for a live version.
+    A subscriber need not replace a directory as a whole, nor need the update of a ``live`` copy.
     """
-    parent = destination.parent
+    parent, keeps = destination.parent, owned is not None and owned.follows
     try:
         os.fsencode(destination)
     except UnicodeEncodeError as error:
@@ -283,7 +283,9 @@ def check_destination(
             _check_file_or_directory(destination)
             if not update:
                 raise _occupied(destination)
-            _check_replaceable(destination, stays=live is not None and live.updates_copy)
+            # Otherwise "-o ." might mean a folder that is to get one more entry.
+            is_copy = owned is not None and bool(owned.written.manifests)
+            _check_replaceable(destination, stays=live is not None and is_copy)
             fills = is_filled(destination)
         if fills:
             parent = destination
@@ -305,11 +307,10 @@ def _occupied(destination: Path) -> LocalError:
     update = "--update, in Python update=True"
     if not destination.is_dir():
         return Occupied(f"{found}. To replace it: {update}")
-    if _works_in(destination):  # an update would be refused
+    if works_in(destination):  # an update would be refused
         return LocalError(f"{found}. {INTO}")
     return Occupied(
-        f"{found}. {INTO}. To replace it, overwriting your edits and deleting what this version "
-        f"lacks: {update}"
+        f"{found}. {INTO}. If it is an older copy, update it, which keeps your own files: {update}"
     )
 
 
@@ -334,7 +335,7 @@ def _check_replaceable(destination: Path, *, stays: bool) -> None:
     """Raise :class:`LocalError` if the destination could not be replaced, or not without harm."""
     # A user who writes "." means "in here", as with cp; everything here would be replaced.
     if is_directory(destination):
-        if _works_in(destination) and not stays:
+        if works_in(destination) and not stays:
             raise LocalError(
                 f"{destination} is the working directory, or one above it, and would be "
                 f"replaced as a whole; nothing was fetched. To update a copy, leave it first, and "
@@ -399,8 +400,12 @@ def part_path(destination: Path, content: bytes) -> Path:
 
 
 def spare_of(destination: Path) -> Path:
-    """Return the path that a follower's partial has while it is exchanged for the old files."""
-    return destination.with_name(f".{shortened(destination.name)}.switch")
+    """Return the path that a partial has while it is exchanged for the old files. Inside the
+    destination it looks like a partial, so that listings pass over it, but no fetch clears it."""
+    name = f".{shortened(destination.name)}.switch"
+    if _holds_its_partial(destination):
+        return destination / f"{name}.00000000.part"
+    return destination.with_name(name)
 
 
 def shortened(name: str) -> str:
@@ -436,6 +441,13 @@ def is_partial(name: str) -> bool:
     return name[:1] == "." and _PARTIAL.fullmatch(name) is not None
 
 
+def is_no_content(path: str) -> bool:
+    """Return whether an entry of a destination belongs to a fetch or to the volume. NFS and FUSE
+    keep a deleted file under a hidden name while it is open."""
+    name = path.rpartition("/")[2]
+    return is_partial(name) or _OF_THE_VOLUME.fullmatch(name) is not None
+
+
 def is_left_by_fetch(place: str, name: str) -> bool:
     """Return whether ``place`` is an unfinished download. A file with such a name that others may
     read is not, because a download is private until it is complete (:mod:`peer.files.partial`)."""
@@ -447,89 +459,11 @@ def is_left_by_fetch(place: str, name: str) -> bool:
     return stat.S_ISDIR(mode)
 
 
-# -- what the file system can hold ----------------------------------------------------------------
-
-
-def check_names(
-    manifest: Manifest,
-    part: Path,
-    *,
-    name_bytes_max: int | None = None,
-    folds_case: Callable[[Path], bool] | None = None,
-) -> None:
-    """Raise :class:`LocalError` if a path in ``manifest`` cannot exist on the file system of
-    ``part``. Call it before ``part`` is created.
-
-    ``name_bytes_max`` and ``folds_case`` replace what the file system reports.
-    """
-    if name_bytes_max is None:
-        name_bytes_max = _name_bytes_max(part.parent)
-    room = PATH_BYTES_MAX - len(os.fsencode(part)) - 1
-    paths = [entry.path for entry in manifest.files]
-    paths += [*manifest.directories, *(link.path for link in manifest.links)]
-    if not names_are_utf8(*paths):
-        path = next(path for path in paths if not path.isascii())
-        raise LocalError(
-            f"{path!a} is not a file name in {sys.getfilesystemencoding()}, which this Python "
-            f"uses; nothing was fetched. To fetch it, {UTF8_HINT}"
-        )
-    for path in paths:
-        encoded = path.encode()
-        if len(encoded) > room:
-            raise LocalError(
-                f"{path[:64]!r}... has {len(encoded)} bytes, a path in {part.parent} may have "
-                f"{room}; nothing was fetched. Choose a destination with a shorter path"
-            )
-        if len(encoded) > name_bytes_max:  # else none of its segments can be
-            for segment in encoded.split(b"/"):
-                if len(segment) > name_bytes_max:
-                    raise LocalError(
-                        f"{path!r} has a name of {len(segment)} bytes, the file system of "
-                        f"{part.parent} holds {name_bytes_max}; nothing was fetched. Fetch to "
-                        f"another file system"
-                    )
-    pair = case_collision(paths)
-    if pair is not None and (folds_case or _folds_case)(part.parent):
-        raise LocalError(
-            f"{pair[0]!r} and {pair[1]!r} are the same name on the file system of {part.parent}; "
-            f"nothing was fetched. Fetch to a case-sensitive file system"
-        )
-
-
-def _name_bytes_max(directory: Path) -> int:
-    with contextlib.suppress(OSError):
-        if (limit := os.pathconf(directory, "PC_NAME_MAX")) > 0:
-            return limit
-    return PATH_BYTES_MAX  # the volume does not tell
-
-
-def case_collision(paths: Iterable[str]) -> tuple[str, str] | None:
-    """Return two paths, or directories above them, that differ only in case, or None."""
-    paths = list(paths)
-    seen: dict[str, str] = {}
-    for path in (*paths, *parents_of(paths)):
-        other = seen.setdefault(path.casefold(), path)
-        if other != path:
-            return other, path
-    return None
-
-
-def folded(path: str) -> str:
-    """Return the form that all spellings of ``path`` share on a volume that ignores case."""
-    return unicodedata.normalize("NFD", path).casefold()
-
-
-def _folds_case(directory: Path) -> bool:
-    """Return whether the file system of ``directory`` ignores case in names, by trying it."""
-    with explained(f"write to {directory}"):
-        return ignores_case(directory)
-
-
 def is_directory(path: Path) -> bool:
     return not path.is_symlink() and path.is_dir()
 
 
-def _works_in(directory: Path) -> bool:
+def works_in(directory: Path) -> bool:
     try:
         return Path.cwd().is_relative_to(directory.resolve())
     except FileNotFoundError:

@@ -1,9 +1,9 @@
-"""Replaces and removes single files of a follower, and loses none that a user saves meanwhile.
+"""Replaces and removes single files of a destination, and loses none that a user saves meanwhile.
 
 Rules
 -----
 * A check before a rename proves nothing, because a save may come between the two. So the old file
-  first gets a hidden name in its directory, and is destroyed only if it is still the follower's.
+  first gets a hidden name in its directory, and is destroyed only if a fetch has written it.
 * Any other file becomes ``NAME.kept``, or returns to its name if the version does not need that.
 * After a kill, the next delivery finds the hidden name, and decides in the same way.
 * Where a volume cannot exchange two names, a file of a live version is absent for a moment. The
@@ -23,8 +23,8 @@ from typing import Final
 from peer.files import failpoints
 from peer.files.destination import exists, is_directory, shortened
 from peer.files.final_name import give_name, move_to_new
+from peer.files.known_files import KnownFiles
 from peer.files.leftovers import written_stamp
-from peer.files.written import KnownFiles
 from tracker_raft.support.output.last_resort import always_heard
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system import syscalls
@@ -48,10 +48,18 @@ def _hidden(target: Path) -> Path:
 
 class Displacer:
     """Changes the files below ``top``, by their paths in the tree. ``is_needed`` says whether the
-    new version has a path. The methods raise :class:`OSError` and :class:`LocalError`."""
+    new version has a path. ``on_aside`` gets the new path of each entry that is set aside. The
+    methods raise :class:`OSError` and :class:`LocalError`."""
 
-    def __init__(self, top: Path, known: KnownFiles, is_needed: Callable[[str], bool]) -> None:
+    def __init__(
+        self,
+        top: Path,
+        known: KnownFiles,
+        is_needed: Callable[[str], bool],
+        on_aside: Callable[[str], object],
+    ) -> None:
         self._top, self._known, self._is_needed = top, known, is_needed
+        self._on_aside = on_aside
 
     def exchange(self, source: Path, path: str) -> None:
         """Replace the file at ``path`` by ``source`` in one step."""
@@ -77,7 +85,7 @@ class Displacer:
             move_to_new(source, target)
 
     def remove(self, target: Path, path: str) -> None:
-        """Remove the file at ``target`` if the follower wrote it to ``path``."""
+        """Remove the file at ``target`` if a fetch wrote it to ``path``."""
         if (stamp := self._stamp_if_known(target, path)) is not None:
             with suppress(FileNotFoundError):
                 if self._hide(target, target, path):
@@ -130,9 +138,10 @@ class Displacer:
             aside = target.with_name(name)
             if not exists(aside) and not (path and self._is_needed(above + name)):
                 break
-        give_name(source, aside, update=False)
+        give_name(source, aside)
+        self._on_aside(above + name)
         _log.warning(
             "%s",
-            f"somebody has made or edited {str(target)!r}, and follow needs its path; it is now "
-            f"{str(aside)!r}",
+            f"somebody has made or edited {str(target)!r}, and the version needs its path; it is "
+            f"now {str(aside)!r}",
         )

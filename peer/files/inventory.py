@@ -6,14 +6,15 @@ Rules
   stay the same, if they are reliable (:mod:`peer.files.stamps`). Other knowledge is only a guess,
   with which a fetch may plan.
 * A link or a rename changes only the change time. After making one, a fetch takes the new stamps.
-* Before a follower replaces or deletes a file, it asks :meth:`Inventory.hashed`. That answers only
+* Before an update replaces or deletes a file, it asks :meth:`Inventory.hashed`. That answers only
   for files that this fetch has read.
 * The record is in the user's hash cache. Without it, the files are hashed.
 
 The record is a map:
 
-* ``content`` is the id of the version that was delivered last, and ``name`` its name.
-* ``manifest`` is its manifest, unless a follower's record has that.
+* ``content`` is the id of the version that was delivered last. ``name`` is its name if it is a
+  single file, which has no other record. Release 0.10.0 also gave that of a directory.
+* ``manifest`` is its manifest, unless the record of the destination has that.
 * ``stamps`` joins those of its files, with zeros for an unknown or a borrowed one. ``reliable``
   says whether they prove the bytes. Otherwise they only say which files are the destination's own.
 * ``mount`` is None if those files were synced. Otherwise they count only in that mount.
@@ -29,10 +30,9 @@ from itertools import chain, starmap
 from pathlib import Path
 from typing import Any, Final
 
-from peer.content.manifest import FileEntry, Manifest, decode, parents_of
+from peer.content.manifest import FileEntry, Kind, Manifest, decode, parents_of
 from peer.content.pieces import HASH_BYTES
 from peer.files import hash_cache
-from peer.files.delivery import sync_all
 from peer.files.hash_cache import (
     STAMPS_BYTES,
     modification_time_in,
@@ -42,9 +42,10 @@ from peer.files.hash_cache import (
 )
 from peer.files.holes import next_data, zero_hash
 from peer.files.resume import Found, PossiblePiece, hash_candidates
-from peer.files.scan import HashProgress, Scanned, scan
+from peer.files.scan import HashProgress, Scanned, SourceFile, scan
 from peer.files.stamps import are_reliable, file_clock_ns, mount_of, show_writes
 from peer.files.survey import Survey
+from peer.files.syncing import sync_all
 from tracker_raft.errors import P2PError
 
 _UNKNOWN: Final = bytes(STAMPS_BYTES)
@@ -57,7 +58,7 @@ class Inventory:
     """What one fetch knows about the files at ``top``, by their paths in the tree.
 
     With ``verify``, the recorded stamps prove nothing from now on. ``manifests`` are the versions
-    in a follower's record, by their ids. ``name`` is the one that is fetched.
+    in the record of the destination, by their ids. ``name`` is the one that is fetched.
     """
 
     def __init__(
@@ -117,17 +118,19 @@ class Inventory:
 
     def has_other(self, content: bytes) -> bool:
         """Return whether the destination still has another version than ``content``, so that no
-        scan need look for that. A follower goes by its last delivery alone, because a scan would
-        read all that its user keeps there."""
+        scan need look for that."""
         if self.version is None or self.version.id == content:
             return False
-        if self._manifests is not None:
-            return True
-        files = Survey(self._top, os.geteuid(), lambda _: True).files
-        return len(files) == len(self.version.files) and all(starmap(self.entry, files.items()))
+        return self.is_untouched(Survey(self._top, os.geteuid(), lambda _: True))
+
+    def is_untouched(self, found: Survey) -> bool:
+        """Return whether the stamps show that ``found`` has just the files of :attr:`version`."""
+        if self.version is None or len(found.files) != len(self.version.files):
+            return False
+        return all(starmap(self.entry, found.files.items()))
 
     def absent_and_different(
-        self, version: Manifest, on_piece: OnPiece, *, needs_all: bool
+        self, version: Manifest, on_piece: OnPiece, *, needs_all: bool, by_mode: bool = False
     ) -> tuple[set[str], set[str]]:
         """Return the files of ``version`` that the destination lacks, and those that have other
         bytes. With ``needs_all``, it returns at the first absent one."""
@@ -140,8 +143,16 @@ class Inventory:
                 absent.add(entry.path)
                 if needs_all:
                     return absent, set()
-        same = self.equal(files, found, version.piece_bytes, on_piece, surely=True, by_mode=False)
+        same = self.equal(files, found, version.piece_bytes, on_piece, surely=True, by_mode=by_mode)
         return absent, {entry.path for entry in files} - same - absent
+
+    def intact(self, version: Manifest, on_piece: OnPiece) -> Scanned | None:
+        """Return the files of ``version`` if the destination has them all, whatever else it has."""
+        if any(self.absent_and_different(version, on_piece, needs_all=True)):
+            return None
+        stamps = ((self.place_of(x.path), self._known[x.path][0]) for x in version.files)
+        sources = (SourceFile(x, size_in(one), modification_time_in(one), one) for x, one in stamps)
+        return Scanned(version, tuple(sources))
 
     def borrowed(self, found: Survey) -> set[str]:
         """Return the files that may be hard links to a store or to a loaded version. A file whose
@@ -154,9 +165,9 @@ class Inventory:
         }
 
     @property
-    def is_of_this_name(self) -> bool:
-        """Whether :attr:`version` was fetched under the same name."""
-        return bool(self._name) and self._record.get("name") == self._name
+    def name(self) -> str:
+        """The name under which :attr:`version` was fetched, if the record has it."""
+        return name if isinstance(name := self._record.get("name"), str) else ""
 
     def equal(
         self,
@@ -348,7 +359,7 @@ class Inventory:
                 stamps.append(_UNKNOWN)
         record = {
             "content": version.id,
-            "name": self._name,
+            "name": self._name if version.kind is Kind.FILE else "",
             "stamps": b"".join(stamps),
             "reliable": self.is_reliable,
             "mount": None if is_synced else mount_of(self._top) or b"",

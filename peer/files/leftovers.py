@@ -16,6 +16,7 @@ from __future__ import annotations
 import errno
 import hashlib
 import itertools
+import logging
 import os
 from collections.abc import Sequence
 from contextlib import ExitStack, suppress
@@ -25,15 +26,23 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from peer.content.manifest import Kind, Manifest
 from peer.content.ranges import Ranges
-from peer.files.destination import FreeBytes, is_directory, part_path, partials_at, space_of
+from peer.files.destination import (
+    FreeBytes,
+    NoSpace,
+    is_directory,
+    part_path,
+    partials_at,
+    space_of,
+)
 from peer.files.final_name import move_to_new
 from peer.files.partial import Partial, allocated_bytes, if_abandoned, is_held, remove_left
 from peer.files.removal import files_below, make_writable, remove
 from peer.files.touches import Touches
-from peer.files.volume import Volume, lacks_inodes, volume_at
+from peer.files.volume import NO_ROOM, PROBE, Volume, lacks_inodes, volume_at
 from peer.progress import Spent
 from tracker_raft.errors import LocalError
 from tracker_raft.support.output.units import first_few
+from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system import syscalls
 from tracker_raft.support.system.late_imports import LATE_IMPORT
 from tracker_raft.support.system.own_files import make_directories, open_own
@@ -50,6 +59,10 @@ REPLACED_MAX: Final = 32
 READ_FACTOR: Final = 16
 """A fetch searches another partial, or files that it neither needs nor deletes, for equal pieces
 only if they are at most this many times as large as what is missing."""
+PROBE_S: Final = 60.0
+"""The age from which the probe of a volume counts as left by a kill."""
+
+_log = logging.getLogger(__name__)
 
 
 def for_this_user(usual: Path, volume: Volume | None = None) -> Path:
@@ -90,6 +103,17 @@ def name_for_replaced(destination: Path) -> Path:
     return next(free, part_path(destination, os.urandom(4)))
 
 
+def leave_replaced(old: Path, destination: Path) -> None:
+    """Leave a replaced version that cannot be removed to later fetches, and warn."""
+    with suppress(OSError):  # the next fetch needs its present name
+        old = old.rename(name_for_replaced(destination))
+    _log.warning(
+        "the replaced version, %s, cannot be removed; a program may have its files open. Later "
+        "fetches try again, or you can delete it",
+        old,
+    )
+
+
 def _other_name(usual: Path, user: str, number: int) -> Path:
     """Return a name of the same form as ``usual``, so that every release knows it as a partial."""
     stem, digits, _ = usual.name.rsplit(".", 2)
@@ -127,6 +151,17 @@ def remove_leftovers(destination: Path) -> None:
     """Remove the abandoned partials of ``destination``. It raises nothing."""
     for left in _abandoned(destination):
         remove_left(left)
+    remove_probes(destination)
+
+
+def remove_probes(destination: Path) -> None:
+    """Remove the probes that killed fetches have left where the partials of ``destination`` lie. It
+    raises nothing."""
+    with suppress(OSError), os.scandir(part_path(destination, b"").parent) as entries:
+        for entry in (one for one in entries if PROBE.fullmatch(one.name)):
+            with suppress(OSError):
+                if abs(time.time() - entry.stat(follow_symlinks=False).st_mtime) > PROBE_S:
+                    remove_left(Path(entry.path))
 
 
 def drop_links(destination: Path) -> bool:
@@ -270,6 +305,17 @@ def give_way_after(error: BaseException, destination: Path) -> None:
     foresee."""
     if isinstance(error, OSError) and error.errno == errno.EDQUOT:
         remove_leftovers(destination)
+
+
+def lack_of_room(error: BaseException | None) -> str:
+    """Return the words for the lack of room that has caused ``error``, or empty text."""
+    while error is not None:
+        if isinstance(error, NoSpace):
+            return os.strerror(errno.ENOSPC)
+        if isinstance(error, OSError) and error.errno in NO_ROOM:
+            return os.strerror(error.errno)
+        error = error.__cause__
+    return ""
 
 
 def room_taken(destination: Path, part: Path) -> str:

@@ -6,8 +6,9 @@ from __future__ import annotations
 import logging
 import os
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -44,7 +45,7 @@ class LocalCopy:
     stopped: Callable[[], bool]
     """A function that returns True when hashing and waiting should stop."""
     progress: Callable[[Progress], object] | None = None
-    published: Callable[[], Manifest] | None = None
+    published: Callable[[], Manifest | None] | None = None
     """A function that gets the content's manifest. It is needed only on a volume that does not show
     which files are executable."""
     inventory: Inventory | None = None
@@ -72,6 +73,22 @@ class LocalCopy:
             already_there=True,
         )
 
+    def among(
+        self, versions: Sequence[FileRecord], published: Callable[[FileRecord], Manifest | None]
+    ) -> Manifest | None:
+        """Return the manifest of the one of ``versions`` that the path holds, if any. ``published``
+        is as that attribute, and may give None."""
+        for piece_bytes in {one.piece_bytes for one in versions}:
+            if (here := self._hashed_with(piece_bytes)) is None:
+                return None
+            for one in (one for one in versions if one.piece_bytes == piece_bytes):
+                copy = replace(
+                    self, content=one.content, record=one, published=partial(published, one)
+                )
+                if (there := copy._if_content(here)) is not None:
+                    return there.manifest
+        return None
+
     def wait_for_others(self) -> bool:
         """Wait while another fetch, in any process, writes the content to the same path. One that
         was killed holds nothing. Returns whether there was such a fetch."""
@@ -92,32 +109,34 @@ class LocalCopy:
                 return None  # the size tells, without reading it
             if not path.exists() or (self.inventory and self.inventory.has_other(self.content)):
                 return None
-            with LATE_IMPORT:
-                from peer.files.scan import scan, scan_without_times  # most destinations are new
+        except OSError:
+            return None
+        here = self._hashed_with(record.piece_bytes if record else None)
+        return None if here is None else self._if_content(here)
+
+    def _hashed_with(self, piece_bytes: int | None) -> Scanned | None:
+        with LATE_IMPORT:
+            from peer.files.scan import scan, scan_without_times  # most destinations are new
+        try:
             try:
-                return self._scan_untouched(scan)
+                return self._scan_untouched(scan, piece_bytes)
             except LocalError:
                 if self.stopped() or self._volume().is_plain:
                     raise
             # rclone gives a file a new time whenever it is opened, until it has uploaded it.
-            return self._if_content(scan_without_times(path, self._piece_bytes, self._hashed))
+            return scan_without_times(self.path, piece_bytes, self._hashed)
         except (OSError, P2PError):
             return None  # what cannot be read or shared is no content
 
-    def _scan_untouched(self, scan: Callable[..., Scanned]) -> Scanned | None:
+    def _scan_untouched(self, scan: Callable[..., Scanned], piece_bytes: int | None) -> Scanned:
         for _ in range(SCANS_MAX):
             if self.inventory is None:
-                scanned = scan(self.path, piece_bytes=self._piece_bytes, progress=self._hashed)
+                scanned = scan(self.path, piece_bytes=piece_bytes, progress=self._hashed)
             else:
-                scanned = self.inventory.scan(self._piece_bytes, self._hashed)
-            found = self._if_content(scanned)
-            if found is None or _is_untouched(found):  # else a file may have changed since
-                return found
+                scanned = self.inventory.scan(piece_bytes, self._hashed)
+            if _is_untouched(scanned):  # else a file may have changed since
+                return scanned
         raise LocalError(f"{self.path} keeps changing")
-
-    @property
-    def _piece_bytes(self) -> int | None:
-        return self.record.piece_bytes if self.record else None
 
     def _volume(self) -> Volume:
         return volume_at(part_path(self.path, self.content).parent)
@@ -144,11 +163,14 @@ class LocalCopy:
             wanted = self.published()
         except P2PError:
             return None
-        return wanted if _without_modes(wanted).encode() == plain.encode() else None
+        return wanted if wanted and _without_modes(wanted).encode() == plain.encode() else None
 
-    def _hashed(self, done: int, total: int) -> None:
+    def check_stop(self) -> None:
         if self.stopped():
             raise LocalError("stopped")
+
+    def _hashed(self, done: int, total: int) -> None:
+        self.check_stop()
         if self.progress is not None:
             self.progress(Progress(done, total, 0, 0.0, "hashing"))
 

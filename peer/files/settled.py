@@ -7,12 +7,9 @@ except for the files that nobody served.
 
 from __future__ import annotations
 
-from collections.abc import Collection
 from typing import NamedTuple, Self
 
 import msgpack
-
-from peer.content.manifest import Manifest, parents_of
 
 
 class Settled(NamedTuple):
@@ -34,21 +31,3 @@ class Settled(NamedTuple):
             return cls(bytes(row["content"]), frozenset(row["behind"]))
         except (ValueError, TypeError, KeyError, msgpack.UnpackException):
             return cls()
-
-
-def remnant(old: Manifest, paths: Collection[str]) -> Manifest | None:
-    """Return the entries of ``old`` at and below ``paths``, or None if it has none."""
-    above = parents_of(paths)
-
-    def stays(path: str) -> bool:
-        while path not in paths:
-            if not (path := path.rpartition("/")[0]) or path in above:
-                return False
-        return True
-
-    files = tuple(one for one in old.files if stays(one.path))
-    links = tuple(one for one in old.links if stays(one.path))
-    directories = tuple(filter(stays, old.directories))
-    if not (files or links or directories):
-        return None
-    return Manifest(old.kind, old.piece_bytes, files, directories, links)

@@ -70,10 +70,10 @@ class Unstored(ABC):
 class Movable(ABC):
     """The base of a :class:`Content` whose files get their final names while it is served."""
 
-    @property
     @abstractmethod
-    def waits_for_readers(self) -> bool:
-        """Whether an open file would delay that move, so that none may stay open for a peer."""
+    def must_be_read(self, file: int) -> bool:
+        """Whether a file's pieces must go through ``read``, because that checks them, or because a
+        file that stays open for a peer would delay the move."""
 
 
 class SharedFiles:

@@ -3,32 +3,33 @@
 Rules
 -----
 * Each *whole* changes at one moment. The destination is one, unless it is a mount point or has
-  entries that ``--include`` does not select. Then each of its top entries, or of the selected ones,
-  is a whole.
+  entries that ``--include`` does not select (:mod:`peer.files.wholes`). Then each of its top
+  entries, or of the selected ones, is a whole.
 * A whole gets the smallest step that holds its differences (:mod:`peer.files.differences`). It is
-  replaced itself if the volume cannot make that step cleanly.
-* A follower that cannot make one step merges each difference (:mod:`peer.files.keeping`). So does
-  every update to a live version, and on a volume that moves no directory.
+  replaced itself if the volume cannot make that step cleanly. A subscriber merges instead, because
+  programs are reading its destination.
+* The user's entries in a replaced directory move along (:mod:`peer.files.moving_along`).
+* Where no such step is possible, each difference is merged (:mod:`peer.files.keeping`). So is every
+  live version, and every version on a volume that moves no directory.
 """
 
 from __future__ import annotations
 
 import os
 import stat
-from collections.abc import Container, Iterable, Sequence
+from collections.abc import Container, Iterable
 from functools import cached_property, partial
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
-from peer.files.destination import is_filled, is_partial, must_stay
+from peer.files.destination import is_filled, is_no_content, works_in
 from peer.files.differences import Differences, parent_of
-from peer.files.final_name import KEPT
-from peer.files.merging import selected_entries
+from peer.files.displacing import displaced_name
+from peer.files.mounts import mount_below
+from peer.files.names import folded
+from peer.files.ownership import Ownership
 from peer.files.partial import Partial
 from peer.files.survey import Survey
 from peer.files.volume import exchanges_names, hides_open_files
-
-if TYPE_CHECKING:
-    from peer.files.written import WrittenVersions
 
 
 class Comparison(NamedTuple):
@@ -37,15 +38,30 @@ class Comparison(NamedTuple):
     found: Survey
     equal: set[str]
     """The files that have the right bytes and mode."""
-    extra: set[str]
-    """The entries that the version lacks."""
+    going: set[str]
+    """The entries that the version lacks, and that are removed."""
+    own: set[str]
+    """The user's entries that the version lacks, without those inside another."""
+    holders: set[str]
+    """The directories that the version lacks, and that stay for the user's entries."""
     differences: Differences
+    scope: set[str] | None
+    """The wholes that patterns select. None means everything."""
+
+
+class Plan(NamedTuple):
+    """How a partial gets to its destination."""
+
+    steps: list[str]
+    """The entries that are replaced, added or removed, each with all that is below it."""
+    merges: bool
+    """Whether each file moves by itself, and not each step in one rename."""
+    scope: set[str] | None = None
 
 
 class Planner:
     """Plans the steps from the partial ``held`` to its destination. The version has the entries
-    ``wanted``, of which ``directories`` are some. The options are those of
-    :class:`~peer.files.update.Update`."""
+    ``wanted``, of which ``directories`` are some. ``owned`` is None if every file may go."""
 
     def __init__(
         self,
@@ -53,66 +69,66 @@ class Planner:
         wanted: Container[str],
         directories: Container[str],
         *,
-        include: Sequence[str],
-        written: WrittenVersions | None,
+        owned: Ownership | None,
         by_file: bool,
     ) -> None:
         self._part, self._top, self._owner = held.path, held.final, held.volume.owner
         self._wanted, self._directories = wanted, directories
-        self._include, self._written, self._by_file = include, written, by_file
+        self._keeps, self._by_file = owned is not None, by_file
+        self._follows = owned is not None and owned.follows
 
-    def plan(self, compared: Comparison, *, is_complete: bool) -> tuple[list[str], str | None]:
-        """Return the steps, and a follower's only step unless it must merge. ``is_complete`` says
-        that the partial has all new entries."""
+    def plan(self, compared: Comparison) -> Plan:
         differences, found = compared.differences, compared.found
         if "" in differences.paths:
-            return [""], ""
-        if "" not in differences:
-            return [], None
-        if self._written is not None:
-            step = self._only_step(compared, self._written)
-            return [*differences.topmost()] if step is None else [step], step
+            return Plan([""], self._by_file or self._keeps or "" not in self._directories)
+        if self._must_merge(compared):
+            return self.merging(compared)
         steps: list[str] = []
-        for whole in filter(differences.__contains__, self._wholes(differences, is_complete)):
-            if self._by_file:
-                steps += filter(self._may_change, differences.topmost(whole))
-            else:
-                step = differences.step_for(whole, partial(self._can_move, found))
-                steps.append(step if self._is_clean(step, found) else whole)
-        return steps, None
+        for whole in self._wholes(compared):
+            step = differences.step_for(whole, partial(self._can_move, found))
+            if not (is_clean := self._is_clean(step, found)) and self._follows:
+                return self.merging(compared)
+            steps.append(step if is_clean else whole)
+        # On a volume that ignores case, the removal of one would hit the other.
+        if len(set(map(folded, steps))) < len(steps):
+            return self.merging(compared)
+        return Plan(steps, not steps, compared.scope)
 
-    def _only_step(self, compared: Comparison, written: WrittenVersions) -> str | None:
-        differences, found = compared.differences, compared.found
-        if self._by_file or must_stay(self._top):
-            return None
-        has_mounts = len({found.others[directory].st_dev for directory in found.entered}) > 1
-        if has_mounts or not all(map(written.lists, compared.extra)):
-            return None
-        step = differences.step_for("", partial(self._can_move, found))
-        return step if self._is_clean(step, found) else None
+    def merging(self, compared: Comparison) -> Plan:
+        """Return the plan that replaces no directory."""
+        steps = (x for whole in self._wholes(compared) for x in compared.differences.topmost(whole))
+        return Plan([*filter(self._may_change, steps)], True, compared.scope)
 
-    def _wholes(self, differences: Differences, is_complete: bool) -> Iterable[str]:
-        if self._include:
-            chosen = selected_entries(self._part if is_complete else None, self._top, self._include)
-            if chosen is not None:
-                return chosen
-        if is_filled(self._top) or self._part.parent == self._top:
-            return filter(self._may_change, differences.ways[""])
-        return [""]
+    def _must_merge(self, compared: Comparison) -> bool:
+        if self._by_file:
+            return True
+        if self._keeps and any(displaced_name(x.rpartition("/")[2]) for x in compared.going):
+            return True  # a killed merge has left it
+        found = compared.found
+        return self._follows and (
+            works_in(self._top)
+            or mount_below(self._top) is not None
+            or len({found.others[directory].st_dev for directory in found.entered}) > 1
+        )
+
+    def _wholes(self, compared: Comparison) -> Iterable[str]:
+        differences, wholes = compared.differences, compared.scope
+        if wholes is None and (is_filled(self._top) or self._part.parent == self._top):
+            wholes = set(filter(self._may_change, differences.ways.get("", ())))
+        return filter(differences.__contains__, [""] if wholes is None else wholes)
 
     def _may_change(self, path: str) -> bool:
         """Whether ``path`` is more than a partial or a volume's own entry. A directory that stays
         keeps those."""
-        name = path.rpartition("/")[2]
-        return path in self._wanted or (name not in KEPT and not is_partial(name))
+        return path in self._wanted or not is_no_content(path)
 
     def _is_clean(self, step: str, found: Survey) -> bool:
         """Whether the volume makes ``step`` at one moment, and leaves nothing in its directory."""
-        if step not in self._wanted or not found.has(step):
+        if not found.has(step):
             return True
         if step in self._directories or found.is_directory(step):
-            return self._exchanges
-        return self._written is not None or not self._hides_open_files
+            return step not in self._wanted or self._exchanges
+        return step not in self._wanted or self._follows or not self._hides_open_files
 
     def _can_move(self, found: Survey, path: str) -> bool:
         """Whether this user can rename ``path``. A directory that moves has its ".." rewritten."""

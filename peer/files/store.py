@@ -42,7 +42,6 @@ from peer.files.destination import (
     NoSpace,
     check_destination,
     check_kind,
-    check_names,
     exists,
     explained,
     free_bytes,
@@ -76,7 +75,7 @@ from peer.files.scanned import Scanned, SourceFile
 from peer.files.shared_files import Movable
 from peer.files.touches import Touches, has_coarse_time
 from peer.files.verification import count_damaged
-from peer.files.volume import NO_ROOM, volume_at
+from peer.files.volume import NO_ROOM, refused_names, volume_at
 from tracker_raft.errors import BadRequest, Damaged, LocalError, NotFound
 from tracker_raft.protocol.failure_phrases import NO_SPACE
 from tracker_raft.support.system import real_time as time
@@ -88,7 +87,7 @@ if TYPE_CHECKING:
     from peer.files.carrying import Carried
     from peer.files.inventory import Inventory
     from peer.files.live import Live
-    from peer.files.written import WrittenVersions
+    from peer.files.ownership import Ownership
 
 FEW_FILES = 1000
 """The most files whose status :meth:`PieceFiles.scanned` checks right at the end of a fetch."""
@@ -120,7 +119,7 @@ class PieceFiles(Movable):
         stopped: Callable[[], bool] = lambda: False,
         sparse: bool = False,
         verify: bool = False,
-        written: WrittenVersions | None = None,
+        owned: Ownership | None = None,
         relay: Relay | None = None,
         inventory: Inventory | None = None,
         live: Live | None = None,
@@ -134,10 +133,10 @@ class PieceFiles(Movable):
         equal pieces are copied. ``stopped`` aborts the hashing of existing data.
 
         ``sparse`` reserves no space, because few pieces may arrive. ``verify`` makes :meth:`finish`
-        hash all files again. ``written`` is the record of a follower, which replaces only its own
-        files. ``relay`` brings the partial of another version, and takes this one at the end.
-        ``inventory`` knows the files at the destination, and learns the new ones. ``live`` is
-        given for a live version.
+        hash all files again. ``owned`` records what is written, and says which files an update may
+        destroy; without it, all. ``relay`` brings the partial of another version, and takes this
+        one at the end. ``inventory`` knows the files at the destination, and learns the new ones.
+        ``live`` is given for a live version.
 
         Raises :class:`LocalError`, or :class:`BadRequest` for ``include``. No new file is left
         then.
@@ -162,12 +161,13 @@ class PieceFiles(Movable):
         self._lock = threading.Lock()
         self._finished_ns: int | None = None
         self._unwritable = False
+        self._edited: set[int] = set()
+        """The files at the destination in which a request has found other bytes."""
         self._is_sealed = False
         """Whether all writes are over, so that the files may have a read-only mode."""
-        check_destination(destination, update=update, keeps=written is not None, live=live)
+        check_destination(destination, update=update, owned=owned, live=live)
         check_kind(destination, tree=self._tree)
         usual = part_path(destination, content)
-        check_names(manifest, usual)
         volume = volume_at(usual.parent)
         beside = for_this_user(usual, volume)
         self._target = self._partial = Partial(beside, destination, manifest, self.selected, volume)
@@ -180,15 +180,15 @@ class PieceFiles(Movable):
             include=include,
             update=update,
             durable=durable,
-            written=written,
+            owned=owned,
             inventory=inventory,
             live=live,
         )
         with explained(f"write {destination}"):
             self._delivery.begin(partial(self._raise_if, stopped))
         self.inventory = self._delivery.inventory
-        if live is not None and live.edited:
-            self.selected = live.without(manifest, self.selected, live.edited)
+        if live is not None:
+            self.selected = live.without_left_out(manifest, self.selected)
         self.arriving = self._target.selected
         """The part of :attr:`selected` that goes into the partial."""
         self._staying = self.selected.pieces.minus(self.arriving.pieces)
@@ -228,6 +228,8 @@ class PieceFiles(Movable):
                 failpoints.reach("partial.made")
                 self._take_up(bool(found), carried, local, stopped)
                 failpoints.reach("resume.checked")
+                if live is not None or (owned is not None and owned.follows):
+                    remove_leftovers(destination)  # or each restart would leave another
                 self.bytes_at_start = self._bytes_here() - self.zeros.made_bytes
             except BaseException as error:
                 give_way_after(error, destination)
@@ -261,6 +263,11 @@ class PieceFiles(Movable):
         """All pieces to fetch."""
         return self.selected.pieces
 
+    @property
+    def users_paths(self) -> set[str]:
+        """The user's entries at the destination that the version lacks."""
+        return set() if (changes := self._delivery.changes) is None else changes.first.own
+
     def has(self, first: int, count: int = 1) -> bool:
         """Return whether these consecutive pieces are all present."""
         with self._lock:
@@ -290,8 +297,8 @@ class PieceFiles(Movable):
                 failpoints.reach("piece.written", count)
                 written += count
                 place += span.length
-        except (FileNotFoundError, NotADirectoryError, IsADirectoryError):
-            raise self._partial.changed("a directory was removed or added") from None
+        except (FileNotFoundError, NotADirectoryError, IsADirectoryError) as error:
+            raise self._not_created(error.filename) from None
         except OSError as error:
             if error.errno in NO_ROOM and not self._repairs:  # a repair may hold the last copies
                 self._unwritable = True
@@ -303,6 +310,18 @@ class PieceFiles(Movable):
                 self._add(spans[0].piece, written)
         failpoints.reach("piece.told", written)
         return written
+
+    def _not_created(self, place: str | None) -> LocalError:
+        """Explain why a file was not found where it was to be created."""
+        if place and os.path.isdir(Path(place).parent) and not os.path.lexists(place):  # noqa: PTH112
+            with suppress(OSError):
+                if refused_names(self.part.parent, [Path(place).name]):
+                    return LocalError(
+                        f"{place.removeprefix(self._prefix)!r} has a name that the volume of "
+                        f"{self.destination} refuses; {without_delivery(self.destination)}. Leave "
+                        f"it out with --exclude, or fetch to another volume"
+                    )
+        return self._partial.changed("a directory was removed or added")
 
     def _count_right(self, spans: Sequence[Span], data: memoryview, digest: bytes | None) -> int:
         """Return how many pieces precede the first one with a wrong hash."""
@@ -356,14 +375,25 @@ class PieceFiles(Movable):
         """Whether every piece of the content is present, including unwanted ones."""
         return self._have.count == self.manifest.pieces.count
 
-    @property
-    def waits_for_readers(self) -> bool:
-        return self._gate is not None and self._finished_ns is None
+    def must_be_read(self, file: int) -> bool:
+        return self._is_exposed(file) or (self._gate is not None and self._finished_ns is None)
+
+    def _is_exposed(self, file: int) -> bool:
+        """Whether a file lies where its user may edit it, although the fetch has not ended."""
+        if self._finished_ns is not None and self._live is not None:
+            return True
+        return self.manifest.pieces.pieces_of(file).first in self._staying
 
     def check(self, file: int) -> None:
-        """Raise :class:`Damaged` if a file has changed since it got its final name."""
-        if self._finished_ns is None or self._is_beside(file):
-            return  # a partial is locked and private, and a stored file is checked when it opens
+        """Raise :class:`Damaged` if a file has changed at the destination."""
+        if file in self._edited:
+            raise Damaged(f"{self.manifest.files[file].path} changed since it was fetched")
+        if self._is_beside(file):
+            if self._is_exposed(file):
+                os.close(self._open_beside(file))
+            return  # a stored file is checked when it opens
+        if self._finished_ns is None:
+            return  # a partial is locked and private
         entry = self.manifest.files[file]
         try:
             status = os.lstat(self._prefix + entry.path)
@@ -395,15 +425,28 @@ class PieceFiles(Movable):
                 os.close(fd)
 
     def read(self, span: Span, view: memoryview) -> None:
-        """Fill ``view`` with a present piece. Raises :class:`Damaged`, :class:`LocalError`."""
+        """Fill ``view`` with present bytes. No time stamp vouches for a file at the destination, so
+        its pieces are hashed. Raises :class:`Damaged`, :class:`LocalError`."""
         with self.open(span.file) as fd:
-            fill(fd, view, span.offset)
+            if not self._is_exposed(span.file):
+                fill(fd, view, span.offset)
+                return
+            entry, step, done = self.manifest.files[span.file], self.manifest.piece_bytes, 0
+            while done < len(view):
+                number, skipped = divmod(span.offset + done, step)
+                piece = memoryview(bytearray(min(step, entry.size - number * step)))
+                fill(fd, piece, number * step)
+                if hashlib.sha256(piece).digest() != self.manifest.hash_of(span.file, number):
+                    self._edited.add(span.file)
+                    raise Damaged(f"{entry.path or 'the file'} changed since it was fetched")
+                wanted = piece[skipped : skipped + len(view) - done]
+                view[done : (done := done + len(wanted))] = wanted
 
     def _is_beside(self, file: int) -> bool:
         if not (self._beside.count or self._staying.count):
             return False
         first = self.manifest.pieces.pieces_of(file).first
-        return first in self._beside or first in self._staying
+        return first in self._beside or (first in self._staying and self._finished_ns is None)
 
     def _open_beside(self, file: int) -> int:
         entry = self.manifest.files[file]
@@ -490,13 +533,13 @@ class PieceFiles(Movable):
             from peer.files.unfinished import Unfinished  # most fetches lack nothing
         manifest, have, pieces_of = self.manifest, self.verified, self.manifest.pieces.pieces_of
         self._release_space()
-        live.missing = {manifest.files[file].path for file in lacking}
+        live.missing |= {manifest.files[file].path for file in lacking}
         begun = [n for n in lacking if have.within(pieces_of(n).first, pieces_of(n).end)]
         if begun:
             ends.callback(self._relay.keep, self.part, manifest, Ranges(), None)
             ends.callback(Unfinished(self._partial, manifest, begun).put_back)
-        self.selected = live.without(manifest, self.selected, live.missing)
-        self.arriving = live.without(manifest, self.arriving, live.missing)
+        self.selected = live.without_left_out(manifest, self.selected)
+        self.arriving = live.without_left_out(manifest, self.arriving)
         for one in {self._partial, self._target}:
             one.narrow(self.arriving)
 
@@ -641,6 +684,7 @@ class PieceFiles(Movable):
         need = max(self.arriving.size - self.zeros.bytes - allocated, 0)
         have = make_room(held.final, held.path, need, held.entries, free)
         if have < need:
+            self._delivery.note_room(have + allocated)
             more = f", {need} of them are still needed" if need != self.selected.size else ""
             cure = "name another path" if held is self._target else "set XDG_CACHE_HOME elsewhere"
             raise NoSpace(

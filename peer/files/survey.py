@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import os
 import stat
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from contextlib import ExitStack, suppress
 from pathlib import Path
 
@@ -67,6 +67,12 @@ class Survey:
         self.others[path] = status
         if stat.S_ISDIR(status.st_mode):
             pending.append(path)
+
+    def drop(self, paths: Iterable[str]) -> None:
+        """Forget some entries that are no entered directories."""
+        for path in paths:
+            self.files.pop(path, None)
+            self.others.pop(path, None)
 
     def has(self, path: str) -> bool:
         return path in self.files or path in self.others

@@ -12,9 +12,11 @@ from __future__ import annotations
 
 import errno
 import os
+import re
 import stat
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
+from functools import partial
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -24,6 +26,8 @@ from tracker_raft.support.system.rights import Rights, rights_of
 
 NO_ROOM: Final = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
 """The error numbers of a full volume. They do not show what it can do."""
+PROBE: Final = re.compile(r"\.probe\.[0-9a-f]{8}\.part")
+"""Matches the name of each entry with which this module tries a volume."""
 
 
 class Volume(NamedTuple):
@@ -101,11 +105,53 @@ def takes_locks(directory: Path) -> bool:
     return False
 
 
-def ignores_case(directory: Path) -> bool:
-    """Return whether a new file in ``directory`` is found in another case too. Raises
-    :class:`OSError`."""
-    with _new_file(directory) as (_, path):
-        return os.path.lexists(path.with_name(path.name.upper()))
+def is_one_name(directory: Path, one: str, other: str) -> bool:
+    """Return whether the volume of ``directory`` finds an entry ``one`` as ``other`` too. It does
+    not if it refuses that name. Raises :class:`OSError`."""
+    with _new_directory(directory) as top:
+        return not _refusal(lambda: _create(top / one)) and os.path.lexists(top / other)
+
+
+def refused_names(directory: Path, names: Iterable[str]) -> dict[str, str]:
+    """Return those of ``names`` that the volume of ``directory`` does not take, each with its
+    answer. Raises :class:`OSError`."""
+    with _new_directory(directory) as top:
+        answers = {name: _refusal(partial(_try_name, top / name)) for name in names}
+    return {name: answer for name, answer in answers.items() if answer}
+
+
+def refusal_of_symlinks(directory: Path, target: str) -> str:
+    """Return the answer of the volume of ``directory`` to a symlink, or empty text if it takes one.
+    Raises :class:`OSError`."""
+    with _new_directory(directory) as top:
+        return _refusal(lambda: (top / "symlink").symlink_to(target))
+
+
+def refusal_of_files(directory: Path) -> str:
+    """Return why this process cannot create a file in ``directory``, or empty text if it can."""
+    if os.access(directory, os.W_OK | os.X_OK, effective_ids=True):
+        return ""
+    return _refusal(lambda: _try_name(_probe_in(directory)))
+
+
+def _try_name(place: Path) -> None:
+    _create(place)
+    remove(place)
+
+
+def _create(place: Path) -> None:
+    os.close(os.open(place, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600))
+
+
+def _refusal(call: Callable[[], object]) -> str:
+    """Return the words for the error of ``call``. A full volume has refused nothing."""
+    try:
+        call()
+    except OSError as error:
+        if error.errno == errno.ENOENT:  # the answer of exFAT to a colon
+            return "invalid name"
+        return "" if error.errno in NO_ROOM else error.strerror or str(error)
+    return ""
 
 
 def takes_links(directory: Path) -> bool:
@@ -133,16 +179,10 @@ def exchanges_names(directory: Path) -> bool:
 def hides_open_files(directory: Path) -> bool:
     """Return whether a file in ``directory`` that is deleted while it is open stays there under
     another name, as on NFS and most FUSE mounts."""
-    top = _probe_in(directory)
-    try:
-        top.mkdir()
-        with _new_file(top) as (_, path):
-            path.unlink()
-            return any(top.iterdir())
-    except OSError:
-        return True
-    finally:
-        remove(top)
+    with suppress(OSError), _new_directory(directory) as top, _new_file(top) as (_, path):
+        path.unlink()
+        return any(top.iterdir())
+    return True
 
 
 def shows_executables(directory: Path) -> bool:
@@ -167,6 +207,15 @@ def _new_file(directory: Path, mode: int = 0o600) -> Iterator[tuple[int, Path]]:
     finally:
         _close(fd)  # first, because some volumes cannot remove an open file
         remove(path)
+
+
+@contextmanager
+def _new_directory(directory: Path) -> Iterator[Path]:
+    (top := _probe_in(directory)).mkdir(0o700)
+    try:
+        yield top
+    finally:
+        remove(top)
 
 
 def _is_local(directory: Path) -> bool:
@@ -251,14 +300,9 @@ def moves_directories(directory: Path) -> bool:
         with os.scandir(top) as entries:  # the kernel may answer ``stat`` from its cache
             return [entry.inode() for entry in entries]
 
-    top = _probe_in(directory)
-    try:
-        top.mkdir()
+    with suppress(OSError), _new_directory(directory) as top:
         (top / "a").mkdir()
         before = inodes()
         (top / "a").rename(top / "b")
         return inodes() == before
-    except OSError:
-        return False
-    finally:
-        remove(top)
+    return False

@@ -1,12 +1,15 @@
-"""Remembers which versions a follower wrote to a destination, and recognises their files.
+"""Records which files the fetches of each name have written to a destination.
 
-The record is a directory of manifests in the user's state, so the destination holds nothing extra.
-A version is recorded before its first file moves. A lost record loses no file: what is not
-recognised counts as the user's.
+The record is a directory in the user's state (:mod:`peer.files.records`), so the destination holds
+nothing extra. An update records its version before the first file moves. A lost record loses no
+file: what is not recognised counts as the user's.
 
-A follower of live versions adds the file ``settled`` (:mod:`peer.files.settled`). Without that
-file, a record with a single manifest says that this version was delivered. Where files have not
-arrived, small manifests list the older entries that are still at their paths.
+* ``CONTENT.KEY.manifest`` lists entries that a fetch may have left. ``KEY`` is a hash of the name.
+  Release 0.10.0 left it out, and its subscriber's name is in a file ``kept-*``.
+* ``notes`` is a map with the fields of :class:`Notes`.
+* ``settled`` belongs to live versions (:mod:`peer.files.settled`). Without that file, a record with
+  a single manifest says that this version was delivered. Where files have not arrived, small
+  manifests list the older entries that are still at their paths.
 """
 
 from __future__ import annotations
@@ -14,98 +17,131 @@ from __future__ import annotations
 import hashlib
 import logging
 import os
-import shutil
-import stat
-import time
-from bisect import bisect_left
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
-from functools import cached_property
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple, Self
 
-from peer.content.manifest import FileEntry, Manifest, Symlink, content_id, decode, parents_of
-from peer.files.destination import folded
-from peer.files.inventory import Inventory
-from peer.files.settled import Settled, remnant
+import msgpack
+
+from peer.content.manifest import Kind, Manifest, decode
+from peer.content.paths import entry_at, is_listed, is_within, part_of, with_entries
+from peer.files.records import IN_USE, note_destination, record_directory
+from peer.files.settled import Settled
 from tracker_raft.errors import P2PError
-from tracker_raft.support.system import forks, locks
+from tracker_raft.support.system import forks, locks, syscalls
+from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system.own_files import write_whole
-from tracker_raft.support.system.user_dirs import user_state
 
-KEPT_S: Final = 30 * 86_400
-"""How long the records of a missing destination stay, since its disk may only be unmounted."""
+ABANDONED_S: Final = 600
+"""The age from which an unfinished file of a record counts as left by a kill."""
+_DAMAGED: Final = ValueError, TypeError, KeyError, msgpack.UnpackException
 
 _log = logging.getLogger(__name__)
 
 
-def record_directory(destination: Path) -> Path | None:
-    """Return the directory with the records about a follower's destination."""
-    place = os.fsencode(destination.parent.resolve() / destination.name)
-    state, key = user_state(), hashlib.sha256(place).hexdigest()[:32]
-    return None if state is None else state / "followed" / key
+class Notes(NamedTuple):
+    """What the manifests of a record do not say."""
+
+    names: dict[str, str]
+    """The name for each key."""
+    unwritten: frozenset[str]
+    """The files that were equal to their entries before any fetch. They stay the user's."""
+    links: dict[str, tuple[int, ...]]
+    """The :func:`~peer.files.leftovers.written_stamp` of each hard link to a store."""
+    folder: tuple[int, ...]
+    """The inode and the birth time of the destination. It is empty if they are not known."""
+
+    def encode(self) -> bytes:
+        encoded: bytes = msgpack.packb(self._asdict() | {"unwritten": sorted(self.unwritten)})
+        return encoded
+
+    @classmethod
+    def decode(cls, encoded: bytes) -> Self:
+        row = msgpack.unpackb(encoded, use_list=False)
+        return cls({**row["names"]}, frozenset(row["unwritten"]), {**row["links"]}, row["folder"])
 
 
-def note_followed(destination: Path) -> None:
-    """Link the records of a destination to it, and remove those of destinations that are gone."""
-    if (own := record_directory(destination)) is None:
-        return
-    with suppress(OSError):
-        (own / "destination").symlink_to(destination.absolute())
-    with suppress(OSError):
-        os.utime(own)
-        for records in own.parent.iterdir():
-            with suppress(OSError):
-                _remove_if_gone(records)
-
-
-def _remove_if_gone(records: Path) -> None:
-    link = records / "destination"
-    if time.time() - records.stat().st_mtime > KEPT_S and link.is_symlink() and not link.exists():
-        with (records / "follower").open("a") as mark:  # another host may share this home
-            if locks.try_lock(mark.fileno()):
-                shutil.rmtree(records)
+_NO_NOTES: Final = Notes({}, frozenset(), {}, ())
 
 
 class WrittenVersions:
-    """The record of the versions whose files a follower may have left at ``destination``. It works
-    from memory if the user's state cannot be written."""
+    """The record about ``destination``, as a fetch of ``name`` sees it. It works from memory if the
+    user's state cannot be written. No method raises because of the disk."""
 
-    def __init__(self, destination: Path) -> None:
+    def __init__(self, destination: Path, name: str = "") -> None:
+        self.destination, self.name, self._key = destination, name, _key_of(name)
         self._directory = record_directory(destination)
         self.manifests: dict[bytes, Manifest] = {}
+        """What the fetches of this name may have left, by content id."""
+        self._others: dict[str, dict[bytes, Manifest]] = {}
+        """The same for each other name, by its key."""
+        self.notes = self._saved_notes = _NO_NOTES
+        self._stored: dict[str, tuple[str, bytes]] = {}
+        """The key and the content id of each file that was read or written."""
         self._settled: Settled | None = None
-        self._is_saved = True
-        """Whether the last write of :attr:`settled` has succeeded."""
+        self._saved_settled: Settled | None = None
+        self._is_claimed = self._is_noted = False
+        self.syncs = True
+        """False for a first copy, whose files are not synced either."""
+        self.left_as: tuple[int, int] | None = None
+        """The inode and change time that the destination had after this object's last fetch."""
+
+    # -- reading ----------------------------------------------------------------------------------
 
     def load(self) -> None:
-        """Load the versions that other processes have recorded for this destination."""
-        known = {content.hex() for content in self.manifests}
-        for file in (one for one in self._files() if one.stem not in known):
+        """Take up what other processes have recorded for this destination."""
+        if self._directory is None or not (files := self._files("*.manifest")):
+            return
+        try:
+            notes = Notes.decode((self._directory / "notes").read_bytes())
+        except OSError:
+            notes = self._saved_notes
+        except _DAMAGED:  # it may have said that some files are the user's
+            self._stored |= {x.name: ("", b"") for x in files if x.name not in self._stored}
+            self._saved_notes = _NO_NOTES
+            return
+        if notes != self._saved_notes:
+            self.notes = self._saved_notes = notes
+        for gone in self._stored.keys() - {file.name for file in files}:
+            key, content = self._stored.pop(gone)
+            self._of(key).pop(content, None)
+        for file in (one for one in files if one.name not in self._stored):
             with suppress(OSError, P2PError):
-                encoded = file.read_bytes()
-                if (content := content_id(encoded)) not in self.manifests:
-                    self.manifests[content] = decode(encoded)
-        if self._directory is not None and self._settled is None:
+                manifest = decode(file.read_bytes())
+                key = file.stem.partition(".")[2] or self._key_of_subscriber()
+                self._of(key).setdefault(manifest.id, manifest)
+                self._stored[file.name] = key, manifest.id
+        if self._settled == self._saved_settled:  # else the disk has refused the newer one
+            self._settled = None
             with suppress(OSError):
                 self._settled = Settled.decode((self._directory / "settled").read_bytes())
+            self._saved_settled = self._settled
 
-    def add(self, manifest: Manifest) -> bytes:
-        """Record a version, and return its content id."""
-        self.manifests[content := manifest.id] = manifest
-        self._write(f"{content.hex()}.manifest", manifest, replaces=False)
-        return content
+    def _of(self, key: str) -> dict[bytes, Manifest]:
+        return self.manifests if key == self._key else self._others.setdefault(key, {})
 
-    def _write(self, name: str, value: Manifest | Settled, *, replaces: bool) -> bool:
-        if self._directory is not None:
-            try:
-                self._directory.mkdir(0o700, parents=True, exist_ok=True)
-                if replaces or not (self._directory / name).exists():
-                    write_whole(self._directory / name, value.encode())
-            except (OSError, P2PError) as error:
-                _log.warning("cannot record what follow wrote: %s; old files may stay", error)
-                return False
-        return True
+    def _key_of_subscriber(self) -> str:
+        with suppress(OSError, *_DAMAGED):
+            newest = max(self._files("kept-*"), key=os.path.getmtime)
+            name = msgpack.unpackb(newest.read_bytes())["record"]["name"]
+            self.notes = self.notes._replace(names=self.notes.names | {_key_of(name): name})
+            return _key_of(name)
+        return self._key
+
+    @property
+    def others(self) -> dict[str, list[Manifest]]:
+        """What the fetches of each other name may have left. An unknown name is empty."""
+        found: dict[str, list[Manifest]] = {}
+        for key, manifests in self._others.items():
+            if manifests:
+                found.setdefault(self.notes.names.get(key, ""), []).extend(manifests.values())
+        return found
+
+    @property
+    def is_same_folder(self) -> bool:
+        """Whether the destination may still be the directory that the last fetch has left."""
+        return self.notes.folder in ((), _identity(self.destination))
 
     @property
     def settled(self) -> Settled:
@@ -114,197 +150,175 @@ class WrittenVersions:
             return self._settled
         return Settled(next(iter(self.manifests))) if len(self.manifests) == 1 else Settled()
 
-    def pin(self) -> None:
-        """Record :attr:`settled` as it is, so that the versions that are added do not change it."""
-        if self._settled is None:
-            self._settled = self.settled
-            self._is_saved = self._write("settled", self._settled, replaces=True)
-
     def owner_has_left(self, path: str, new: Manifest) -> bool:
-        """Return whether ``new`` has the file or symlink at ``path`` that the follower has brought
+        """Return whether ``new`` has the file or symlink at ``path`` that a fetch has brought
         there, and no killed delivery may have brought another. What differs there is an edit."""
-        settled, entry = self.settled, _entry_at(new, path)
+        settled, entry = self.settled, entry_at(new, path)
         if entry is None or path in settled.behind or settled.content not in self.manifests:
             return False
-        if _entry_at(self.manifests[settled.content], path) != entry:
+        if entry_at(self.manifests[settled.content], path) != entry:
             return False
-        others = (one for one in self.manifests.values() if _entry_at(one, path) != entry)
+        others = (one for one in self.manifests.values() if entry_at(one, path) != entry)
         return not any(is_listed(one, path) for one in others)
 
     def lists(self, path: str) -> bool:
         """Return whether a recorded version has an entry at ``path``. It reads no file."""
         return any(is_listed(one, path) for one in [*self.manifests.values()])
 
+    # -- changes that the next write records ------------------------------------------------------
+
+    def forget(self) -> None:
+        """Drop all that is recorded, because none of those files is at the destination."""
+        self.manifests.clear()  # an inventory shares the dictionary
+        self._others, self.notes, self._settled = {}, _NO_NOTES, None
+
+    def take_over(self, selects: Callable[[str], bool]) -> None:
+        """Count the entries of other names that the fetch ``selects`` as those of this name."""
+        self._settled = self.settled
+        for key, manifests in self._others.items():
+            taken = filter(None, (part_of(one, selects) for one in manifests.values()))
+            self.manifests |= {one.id: one for one in taken}
+            self._others[key] = _without(manifests.values(), selects)
+
+    def pin(self) -> None:
+        """Keep :attr:`settled` as it is, so that the versions that are added do not change it."""
+        self._settled = self.settled
+
+    # -- writing ----------------------------------------------------------------------------------
+
+    def add(self, manifest: Manifest) -> None:
+        """Record that files of ``manifest`` may be at the destination from now on."""
+        self.manifests.setdefault(manifest.id, manifest)
+        self.save()
+
     def keep_only(self, manifest: Manifest) -> None:
         """Record that no file of another version is left."""
-        self._drop_others({self.add(manifest)})
-        if self._settled is not None and self._directory is not None:
-            with suppress(OSError):
-                (self._directory / "settled").unlink()
         self._settled = None
+        self._finish({manifest.id: manifest})
+
+    def keep_part(self, part: Manifest, is_replaced: Callable[[str], bool]) -> None:
+        """Record that ``part`` has taken the place of the entries that are ``is_replaced``."""
+        others = (one for one in self.manifests.values() if one.id != part.id)
+        kept: dict[bytes, Manifest] = {}
+        for old in _without(others, is_replaced).values():
+            with suppress(P2PError):  # one manifest for all, unless that is too large
+                if old.kind is Kind.TREE and old.piece_bytes == part.piece_bytes:
+                    (joined := with_entries(part, old)).encode()
+                    part = joined
+                    continue
+            kept[old.id] = old
+        self._finish(kept | {part.id: part})
 
     def settle(self, manifest: Manifest, missing: Collection[str]) -> None:
-        """Record that a live version was delivered, except for the files ``missing``."""
+        """Record that a live version was delivered, except for the entries ``missing``."""
         behind = frozenset(x for x in missing if not self.owner_has_left(x, manifest))
-        content = self.add(manifest)
-        others = [one for key, one in self.manifests.items() if key != content and behind]
-        left = {self.add(one) for old in others if (one := remnant(old, behind)) is not None}
-        if (settled := Settled(content, behind)) != self._settled or not self._is_saved:
-            self._settled = settled
-            self._is_saved = self._write("settled", settled, replaces=True)
-        self._drop_others({content, *left})
+        others = [one for key, one in self.manifests.items() if key != manifest.id and behind]
+        self._settled = Settled(manifest.id, behind) if self.syncs else Settled()
+        left = _without(others, lambda path: not is_within(path, behind))
+        self._finish(left | {manifest.id: manifest})
 
-    def _drop_others(self, contents: set[bytes]) -> None:
-        for other in self.manifests.keys() - contents:  # an inventory shares the dictionary
+    def _finish(self, manifests: dict[bytes, Manifest]) -> None:
+        self.manifests |= manifests
+        for other in self.manifests.keys() - manifests.keys():
             self.manifests.pop(other, None)
-        stems = {content.hex() for content in contents}
-        for file in self._files():
-            if file.stem not in stems:
-                with suppress(OSError):
+        self.notes = self.notes._replace(folder=_identity(self.destination))
+        self.save()
+
+    def save(self) -> None:
+        """Write what has changed. The manifests that are no longer needed go last."""
+        if (directory := self._directory) is None:
+            return
+        by_key = {key: one for key, one in self._others.items() if one}
+        by_key[self._key] = self.manifests
+        names = self.notes.names | {self._key: self.name}
+        self.notes = self.notes._replace(names={key: names.get(key, "") for key in by_key})
+        files = {f"{x.hex()}.{key}.manifest": (key, x) for key in by_key for x in by_key[key]}
+        try:
+            present = {file.name for file in self._files("*")}
+            self._save_notes(directory, present)
+            for file, (key, content) in files.items():
+                if file not in present:
+                    write_whole(directory / file, by_key[key][content].encode(), syncs=self.syncs)
+                self._stored[file] = key, content
+            for file in self._stored.keys() - files.keys():
+                (directory / file).unlink(missing_ok=True)
+                del self._stored[file]
+            self._clear_up(directory, present)
+        except (OSError, P2PError) as error:
+            _log.log(
+                logging.WARNING if self.syncs else logging.INFO,
+                "cannot record what was fetched to %s: %s. Later updates may take those files for "
+                "yours",
+                self.destination,
+                error,
+            )
+
+    def _save_notes(self, directory: Path, present: set[str]) -> None:
+        if not present:
+            directory.parent.parent.mkdir(0o700, parents=True, exist_ok=True)
+            directory.mkdir(0o700, parents=True, exist_ok=True)
+        if self.notes != self._saved_notes or "notes" not in present:
+            write_whole(directory / "notes", self.notes.encode(), syncs=self.syncs)
+            self._saved_notes = self.notes
+        if self._settled is None:
+            if "settled" in present:
+                (directory / "settled").unlink(missing_ok=True)
+        elif self._settled != self._saved_settled or "settled" not in present:
+            write_whole(directory / "settled", self._settled.encode(), syncs=self.syncs)
+        self._saved_settled = self._settled
+
+    def _clear_up(self, directory: Path, present: set[str]) -> None:
+        for file in (directory / name for name in present if name.endswith(".new")):
+            with suppress(FileNotFoundError):
+                if time.time() - file.stat().st_mtime > ABANDONED_S:
                     file.unlink()
+        if not self._is_noted or "destination" not in present:
+            note_destination(self.destination)
+            self._is_noted = True
+
+    def _files(self, pattern: str) -> list[Path]:
+        with suppress(OSError):
+            return [] if self._directory is None else [*self._directory.glob(pattern)]
+        return []
+
+    # -- subscribers ------------------------------------------------------------------------------
 
     @contextmanager
     def claimed(self) -> Iterator[bool]:
-        """Mark the destination as followed during the block. Gives False if another follower of
+        """Mark the destination as followed during the block. Gives False if another subscriber of
         this user has marked it."""
         with ExitStack() as held:
             is_alone = True
             if self._directory is not None:
-                mark = self._directory / "follower"
+                mark = self._directory / IN_USE
                 with suppress(OSError):
                     fd = forks.uninherited(lambda: os.open(mark, os.O_RDWR | os.O_CREAT, 0o600))
                     held.callback(forks.close, fd)
                     is_alone = locks.try_lock(fd)
+            if is_alone:
+                self._is_claimed = True
+                held.callback(setattr, self, "_is_claimed", False)
             yield is_alone
 
-    def _files(self) -> list[Path]:
-        with suppress(OSError):
-            return [] if self._directory is None else [*self._directory.glob("*.manifest")]
-        return []
-
-
-def paths_of(manifest: Manifest) -> set[str]:
-    """Return the paths of all files, symlinks and directories of ``manifest``."""
-    paths = {*manifest.directories, *(one.path for one in manifest.files)}
-    paths.update(one.path for one in manifest.links)
-    return paths.union(parents_of(paths), [""])
-
-
-def is_listed(manifest: Manifest, path: str) -> bool:
-    """Return whether ``path`` is a file, a symlink or a directory of ``manifest``."""
-    if manifest.number_of(path) is not None or _first_from(manifest.links, path) == path:
-        return True
-    return _is_directory(manifest, path)
-
-
-def _entry_at(manifest: Manifest, path: str) -> FileEntry | Symlink | None:
-    if (number := manifest.number_of(path)) is not None:
-        return manifest.files[number]
-    links, at = manifest.links, bisect_left(manifest.links, path, key=_path_of)
-    return links[at] if at < len(links) and links[at].path == path else None
-
-
-def _is_directory(manifest: Manifest, path: str) -> bool:
-    below = f"{path}/"
-    lists = manifest.files, manifest.links, manifest.directories
-    if not path or _first_from(manifest.directories, path) == path:
-        return True
-    return any(_first_from(entries, below).startswith(below) for entries in lists)
-
-
-def _first_from(entries: Sequence[FileEntry | Symlink | str], path: str) -> str:
-    """Return the first path of the sorted ``entries`` that is not before ``path``, or ""."""
-    at = bisect_left(entries, path, key=_path_of)
-    return _path_of(entries[at]) if at < len(entries) else ""
-
-
-def _path_of(entry: FileEntry | Symlink | str) -> str:
-    return entry if isinstance(entry, str) else entry.path
-
-
-class KnownFiles:
-    """Tells whether an entry on disk is what one of ``manifests`` has at its path.
-
-    A volume that ignores case may list an entry in the spelling of a much earlier version. There,
-    each spelling of a path counts. ``inventory`` has the hashes that this fetch has computed.
-    """
-
-    def __init__(self, manifests: Iterable[Manifest], inventory: Inventory | None = None) -> None:
-        self._manifests, self._inventory = [*manifests], inventory
-        self._links = {(one.path, one.target) for each in self._manifests for one in each.links}
-        self._verified: dict[str, tuple[int, ...]] = {}
-        self._ignores_case: dict[Path, bool] = {}
-
-    def has(self, path: str, place: Path) -> bool:
-        """Return whether the file or link at ``place`` equals the entry ``path`` of a known
-        version. An unchanged file is hashed only once."""
-        return any(self._equals(one, place) for one in self._spellings(path, place))
-
-    def has_directory(self, path: str, place: Path) -> bool:
-        """Return whether a known version has the directory ``path``, which lies at ``place``."""
-        spellings = self._spellings(path, place)
-        return any(_is_directory(each, one) for one in spellings for each in self._manifests)
-
-    def _spellings(self, path: str, place: Path) -> Iterator[str]:
-        yield path
-        if os.path.lexists(place):
-            if place.parent not in self._ignores_case:
-                self._ignores_case[place.parent] = _has_other_spellings(place)
-            if self._ignores_case[place.parent]:
-                yield from self._by_folded.get(folded(path), set()) - {path}
-
-    @cached_property
-    def _by_folded(self) -> dict[str, set[str]]:
-        found: dict[str, set[str]] = {}
-        for path in set[str]().union(*map(paths_of, self._manifests)):
-            found.setdefault(folded(path), set()).add(path)
-        return found
-
-    def _equals(self, path: str, place: Path) -> bool:
-        try:
-            status = place.lstat()
-            if stat.S_ISLNK(status.st_mode):
-                return (path, os.readlink(place)) in self._links  # noqa: PTH115
-            if not stat.S_ISREG(status.st_mode):
-                return False
-            state = status.st_ino, status.st_size, status.st_mtime_ns, status.st_ctime_ns
-            if self._verified.get(path) != state and not self._was_hashed(path, status):
-                if not any(_holds(place, status, each, path) for each in self._manifests):
-                    return False
-                self._verified[path] = state
-        except OSError:
+    def has_other_subscriber(self) -> bool:
+        if self._is_claimed:
             return False
-        return True
-
-    def _was_hashed(self, path: str, status: os.stat_result) -> bool:
-        if self._inventory is None or (found := self._inventory.hashed(path, status)) is None:
-            return False
-        numbers = ((each, each.number_of(path)) for each in self._manifests)
-        entries = (each.files[number] for each, number in numbers if number is not None)
-        return any((one.size, one.hashes) == (found.size, found.hashes) for one in entries)
+        with self.claimed() as is_alone:
+            return not is_alone
 
 
-def _has_other_spellings(place: Path) -> bool:
-    """Return whether the volume finds the existing entry ``place`` in another case too."""
+def _without(manifests: Iterable[Manifest], goes: Callable[[str], bool]) -> dict[bytes, Manifest]:
+    rests = (part_of(one, lambda path: not goes(path)) for one in manifests)
+    return {one.id: one for one in rests if one is not None}
+
+
+def _key_of(name: str) -> str:
+    return hashlib.sha256(name.encode()).hexdigest()[:16]
+
+
+def _identity(place: Path) -> tuple[int, ...]:
+    """A new directory often gets the inode of a removed one, so its birth time counts too."""
     with suppress(OSError):
-        for one in (place, *place.parents):
-            # A letter such as "ß" has no capital that leads back to it.
-            name = "".join(c.swapcase() if c.swapcase().swapcase() == c else c for c in one.name)
-            if (other := one.parent / name) != one:
-                return os.path.lexists(other) and not {one, other} <= {*one.parent.iterdir()}
-    return False
-
-
-def _holds(place: Path, status: os.stat_result, manifest: Manifest, path: str) -> bool:
-    number = manifest.number_of(path)
-    if number is None or (entry := manifest.files[number]).size != status.st_size:
-        return False
-    return _hashes_match(place, entry, manifest.piece_bytes)
-
-
-def _hashes_match(place: Path, entry: FileEntry, piece_bytes: int) -> bool:
-    with place.open("rb") as file:
-        for at in range(0, len(entry.hashes), 32):
-            if hashlib.sha256(file.read(piece_bytes)).digest() != entry.hashes[at : at + 32]:
-                return False
-        return not file.read(1)
+        if place.is_dir():
+            return place.stat().st_ino, syscalls.birth_time_ns(place) or 0
+    return ()

@@ -4,7 +4,8 @@ Rules
 -----
 * It does with ``seed``, and with ``serve_live`` unless the files are hard links to the store of an
   agent, which serves them.
-* It begins once the trackers have named that version, so an offline start serves nothing.
+* It begins once the trackers have named a version of the name, so an offline start serves nothing.
+  That may be a newer one, which nobody serves.
 * It stops when they refuse the name, or a version arrives that is not live.
 * A seed lasts until its result or its peer is closed. Any other service ends with the follower.
 """
@@ -13,13 +14,19 @@ from __future__ import annotations
 
 import threading
 from functools import partial
+from pathlib import Path
+from typing import Final
 
 from peer.content.manifest import Manifest
 from peer.fetching.fetcher import Fetcher
+from peer.following.kept import KeptVersion
 from peer.following.options import FollowOptions
 from peer.following.serving import Copy, Serving
 from peer.progress import Fetched, Seeding, with_seeding
+from tracker_raft.errors import P2PError
 from tracker_raft.protocol.commands import FileRecord
+
+ASK_S: Final = 2.0
 
 
 class Offer:
@@ -39,6 +46,11 @@ class Offer:
         """Whether the last version that has arrived is one to serve."""
         return self._copy is not None
 
+    @property
+    def is_made(self) -> bool:
+        """Whether that version is served."""
+        return self._is_made
+
     def begin_delivery(self, record: FileRecord | None, manifest: Manifest | None) -> None:
         """Note that a fetch begins to replace files, with what is known about its version."""
         is_served = self._is_wanted and record is not None and record.is_live
@@ -55,8 +67,7 @@ class Offer:
         version. Only with ``seed``, this raises :class:`P2PError`."""
         manifest = None
         if self._is_wanted and record is not None and record.is_live:
-            written = self._fetcher.destinations.written(fetched.path)
-            manifest = written.manifests.get(bytes(fetched.content))
+            manifest = self._manifest_at(fetched.path, record)
         with self._lock:
             if record is None or manifest is None:
                 self._drop()
@@ -68,6 +79,25 @@ class Offer:
         if self._seeds:
             seeding = Seeding(partial(self._goes_on, version), partial(self._end, version))
             with_seeding(fetched, seeding)
+
+    def resume(self, kept: KeptVersion) -> None:
+        """Serve the live version of the last run while the trackers list it, until another arrives.
+        They have just answered. Raises as :meth:`arrived`."""
+        record, trackers = kept.record, self._fetcher.sources.trackers
+        if not (self._is_wanted and record.is_live):
+            return
+        try:
+            if trackers.lookup(record.versioned, deadline_s=ASK_S).content != record.content:
+                return
+        except P2PError:
+            return
+        if (manifest := self._manifest_at(kept.path, record)) is not None:
+            with self._lock:
+                self._copy, self._version = Copy(kept.path, manifest), (record.version, manifest.id)
+                self.named(record)
+
+    def _manifest_at(self, place: Path, record: FileRecord) -> Manifest | None:
+        return self._fetcher.destinations.written(place, record.name).manifests.get(record.content)
 
     def named(self, present: FileRecord | None) -> None:
         """Note the version that the trackers name. None means that they name none, or refuse to.

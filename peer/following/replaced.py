@@ -7,11 +7,12 @@ from dataclasses import replace
 from pathlib import Path
 
 from peer.content.manifest import Manifest
+from peer.fetching.destinations import name_of
 from peer.fetching.fetcher import Fetcher
 from peer.files.destination import place_for
 from peer.files.leftovers import remove_leftovers
 from peer.files.mounts import KnownMount
-from peer.files.written import WrittenVersions, note_followed, record_directory
+from peer.files.records import note_destination, record_directory
 from peer.following.kept import KeptFile, KeptVersion, key_of
 from peer.following.offer import Offer
 from peer.following.options import LOG, FollowOptions
@@ -53,6 +54,7 @@ class ReplacedInPlace:
         checking = replace(request.options, on_manifest=on_manifest)
         try:
             with self._mount.needed():
+                self._serve_last(request)
                 fetched = self._fetch(replace(request, options=replace(checking, confirm=confirm)))
             self.offer.arrived(fetched, fetched.record, is_named=not request.offline)
         finally:
@@ -61,10 +63,17 @@ class ReplacedInPlace:
         self.kept.write(fetched)
         for place in {self._place, fetched.path} - self._noted:
             self._noted.add(place)
-            note_followed(place)
+            note_destination(place)
         if not fetched.missing:
             remove_leftovers(fetched.path)  # no fetch will resume them
         return fetched
+
+    def _serve_last(self, request: FetchRequest) -> None:
+        """The version that the trackers name may never arrive, so serve the one that is here."""
+        if request.offline or self.offer.is_made or (self._last and not self.offer.has_copy):
+            return
+        if (kept := self.kept.read()) is not None and kept.path.exists():
+            self.offer.resume(kept)
 
     def reopen(self, kept: KeptVersion, stop: Cancel) -> Fetched:
         place = self._place if self._place.is_symlink() else kept.path  # it may have a new target
@@ -77,7 +86,9 @@ class ReplacedInPlace:
         fetched = self._fetcher.fetch(replace(request, follows=True))
         if fetched.path not in self._claimed:
             self._claimed.add(fetched.path)
-            if not self._held.enter_context(WrittenVersions(fetched.path).claimed()):
+            name = name_of(replace(request, known=fetched.record))
+            written = self._fetcher.destinations.written(fetched.path, name)
+            if not self._held.enter_context(written.claimed()):
                 LOG.warning(
                     "another subscriber writes to %s, so its files may change while you read "
                     "them. Give each subscriber its own destination",

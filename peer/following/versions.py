@@ -10,9 +10,9 @@ from functools import partial
 from typing import Final, NamedTuple
 
 from peer.fetching.followed import lacks_entries
-from peer.fetching.live_versions import not_served
+from peer.fetching.live_versions import incomplete
 from peer.fetching.source_errors import SourceFailed
-from peer.files.leftovers import Relay
+from peer.files.leftovers import Relay, lack_of_room
 from peer.following import fetch_plan
 from peer.following.catching_up import Pace
 from peer.following.fetch_plan import Action, Meaning, State
@@ -128,7 +128,7 @@ class Versions:
     def _has_lost(self, live: Fetched) -> bool:
         if (began_s := time.monotonic()) < self._deleted_due_s:
             return False
-        manifest = self._destinations.delivered(live.path, live.content)
+        manifest = self._destinations.delivered(live)
         has_lost = manifest is not None and lacks_entries(manifest, live.path)
         self._deleted_due_s = began_s + DELETED_S[1] * (time.monotonic() - began_s)
         return has_lost
@@ -150,6 +150,7 @@ class Versions:
                 self._state = fetch_plan.looked(self._state, None)
                 return
             is_final = isinstance(error, BadRequest | LocalError | NotTrusted)
+            is_final &= not (record.is_live and lack_of_room(error))
             if is_final and (wanted is not None or not isinstance(error, SourceFailed)):
                 raise
             self._state = fetch_plan.failed(self._state, time.monotonic())
@@ -164,7 +165,7 @@ class Versions:
             options.on_version(record)
             yield fetched
         if fetched.missing:
-            yield Failure(record, not_served(fetched))
+            yield Failure(record, incomplete(fetched))
 
     def _request(self, meaning: Meaning, key: bytes, watch: CancelWhenSuperseded) -> FetchRequest:
         options, record = self._options, meaning.record

@@ -18,17 +18,19 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from peer.content.manifest import Manifest, content_id, piece_bytes_for
+from peer.content.manifest import Kind, Manifest, content_id, piece_bytes_for
 from peer.fetching.destinations import has_size_of_file, place_of_file
 from peer.fetching.fetcher import Fetcher
 from peer.fetching.sources import Sources
+from peer.fetching.updating import Updating
 from peer.files.destination import behind_symlink, place_for
 from peer.files.local_copy import LocalCopy
+from peer.files.ownership import Ownership
 from peer.fleet.fetching.source import AgentAndStore
 from peer.origins.known import KnownOrigins
 from peer.transfer.download.downloader import Cancelled, Download, DownloadOptions
 from peer.transfer.download.interfaces import PieceSource
-from peer.transfer.download.request import FetchRequest, Resolved
+from peer.transfer.download.request import FetchRequest, Resolved, ResolvedRequest
 from peer.transfer.download.time_limits import MORE_TIME, for_agent
 from tracker_raft.client import OriginState
 from tracker_raft.errors import NotFound, Unavailable
@@ -55,8 +57,26 @@ def read_to_destination(fetcher: Fetcher, request: FetchRequest) -> Read | None:
                 return place_of_file(request, place, None)
         return folder
 
+    terms: list[Ownership] = []
+
+    def owned(resolved: ResolvedRequest) -> ResolvedRequest:
+        if (own := fetcher.destinations.ownership(resolved)) is None:
+            return resolved
+        terms[:] = [own]
+
+        def on_manifest(draft: Manifest) -> None:
+            if request.options.update and (draft.kind is Kind.TREE or request.follows):
+                copy = LocalCopy(resolved.destination, draft.id, None, request.stopped)
+                Updating(fetcher.sources, resolved, own, copy).apply_rule(draft)
+            if request.options.on_manifest is not None:
+                request.options.on_manifest(draft)
+
+        options = replace(resolved.options, owned=own, on_manifest=on_manifest)
+        return replace(resolved, options=options)
+
     reuses = not request.follows and not request.options.include
-    return read_origin(fetcher, request, place_of, reuses=reuses)
+    read = read_origin(fetcher, request, place_of, reuses=reuses, owned=owned)
+    return replace(read, fetched=terms[0].added_to(read.fetched)) if read and terms else read
 
 
 def read_origin(
@@ -66,9 +86,11 @@ def read_origin(
     given: GivenOrigin | None = None,
     *,
     reuses: bool = False,
+    owned: Callable[[ResolvedRequest], ResolvedRequest] | None = None,
 ) -> Read | None:
     """Fetch a name from its origin, or return None if it has none. With ``reuses``, the files
-    that another fetch has brought to the same place are accepted."""
+    that another fetch has brought to the same place are accepted. ``owned`` gives each attempt the
+    terms on which it may change a user's destination."""
     name, sources = request.name, fetcher.sources
     if "@" in name or parse_content_hex(name) is not None:
         return None
@@ -89,11 +111,8 @@ def read_origin(
             check_unsigned(content)
         sources.service.start()  # what is read here must reach the others
         resolved = request.resolved(content, None, Path(place(content)))
-        if request.follows:
-            options = replace(
-                resolved.options, written=fetcher.destinations.written(resolved.destination)
-            )
-            resolved = replace(resolved, options=options)
+        if owned is not None:
+            resolved = owned(resolved)
         return sources.download(resolved, source=source)
 
     def final() -> Manifest:

@@ -9,7 +9,9 @@ from pathlib import Path
 import pytest
 from store_driver import PIECE, fill, store_for
 
+from peer.files.ownership import Ownership
 from peer.files.scan import scan
+from peer.files.written import WrittenVersions
 from peer.fleet.store.copying import copy_out
 
 ANN, BOB, TEAM = 54321, 54322, 54320
@@ -48,6 +50,12 @@ def version(top, text, *paths):
         (file := top / text / path).parent.mkdir(parents=True, exist_ok=True)
         file.write_text(text + path)
     return scan(top / text, piece_bytes=PIECE)
+
+
+def subscriber(destination):
+    """The terms on which a subscriber fetches to ``destination``, with what is recorded by now."""
+    (written := WrittenVersions(destination)).load()
+    return Ownership(written, follows=True)
 
 
 def download(scanned, destination, **options):

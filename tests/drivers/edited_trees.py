@@ -9,6 +9,7 @@ from pathlib import Path
 from store_driver import PIECE, fill, store_for
 
 from peer.files.inventory import Inventory
+from peer.files.ownership import Ownership
 from peer.files.scan import scan
 from peer.files.written import WrittenVersions
 
@@ -113,18 +114,17 @@ def changed_by(edit):
 class Copy:
     """A destination, and one of the ways in which versions reach it."""
 
-    def __init__(self, top, bring, follows):
+    def __init__(self, top, bring, follows, deletes=False):
         self.top, self.place, self.bring = top, top / "box/dest", bring
         self.place.parent.mkdir(0o777)
-        self.follows = follows
+        self.follows, self.deletes = follows, deletes
 
     def options(self, **more):
-        record = WrittenVersions(self.place) if self.follows else None
-        if record is not None:
-            record.load()
-        manifests = None if record is None else record.manifests
-        inventory = Inventory(self.place, manifests=manifests, verify=more.pop("verify", False))
-        return {"written": record, "inventory": inventory, **more}
+        (record := WrittenVersions(self.place)).load()
+        owned = Ownership(record, follows=self.follows, deletes=self.deletes)
+        verify = more.pop("verify", False)
+        inventory = Inventory(self.place, manifests=record.manifests, verify=verify)
+        return {"owned": owned, "inventory": inventory, **more}
 
     def get(self, entries, **more):
         self.bring(published(self.top / "source", entries), self.place, **self.options(**more))

@@ -39,7 +39,7 @@ class Lab:
     def peer(self, agent=False):
         return self.ends.enter_context(Peer(client=self.trackers, limits=QUICK, agent=agent))
 
-    def publish(self, entries, *, withheld=(), is_live=True, piece_bytes=PIECE):
+    def publish(self, entries, *, withheld=(), is_live=True, piece_bytes=PIECE, name=NAME):
         """Publish a tree as ``edited_trees.published`` describes it. Nobody serves the files
         ``withheld``, nor any earlier version."""
         self.leave()
@@ -55,19 +55,19 @@ class Lab:
         service.serve_content(content, holder=self)
         sizes = manifest.size, len(manifest.encode()), piece_bytes
         mark = {"meta": f"{LIVE_KEY}=true"} if is_live else {"clear_meta": True}
-        operation = Publish(NAME, manifest.id, *sizes, replace=True, **mark)
+        operation = Publish(name, manifest.id, *sizes, replace=True, **mark)
         return publish_after(self.trackers, operation, 0).file
 
     def leave(self):
         self._serving.close()
 
-    def follow(self, **options):
+    def follow(self, dest=None, name=NAME, **options):
         """Make one fetch of a follower."""
-        request = FetchRequest(NAME, DownloadOptions(), self.copy, follows=True, **options)
+        request = FetchRequest(name, DownloadOptions(), dest or self.copy, follows=True, **options)
         return self.bob.fetcher.fetch(request)
 
-    def update(self, **options):
-        return self.bob.fetch(NAME, self.copy, update=True, **options)
+    def update(self, dest=None, name=NAME, **options):
+        return self.bob.fetch(name, dest or self.copy, update=True, **options)
 
 
 @contextmanager

@@ -21,7 +21,7 @@ tracker_raft.server tracker_raft.fleet.server"""
 SERVICES = """peer.fleet.agent.reconciler peer.gateways peer.transfer.monitoring
 peer.fleet.pushing peer.origins.pushing"""
 PEER = "peer.content peer.node peer.fleet.store peer.transfer peer.fleet.delta peer.origins"
-NO_FETCH = """peer.files.scan peer.files.listing peer.files.merging peer.following
+NO_FETCH = """peer.files.scan peer.files.listing peer.files.keeping peer.following
 peer.tasks.path_watch peer.transfer.announce.publishing tracker_raft.origins
 tracker_raft.fleet.client.results tracker_raft.client.trust.signed_writes"""
 UNWANTED = {

@@ -58,7 +58,15 @@ def of_fetched(fetched: Fetched) -> dict[str, Any]:
         del value["binding_age_s"]
     if fetched.tag_version is None:
         del value["tag_version"]
-    for key in ("missing", "edited"):  # only a follower of a live version has any
+    value["refused"] = dict(fetched.refused)
+    for key in (
+        "missing",
+        "edited",
+        "refused",
+        "own_files",
+        "set_aside",
+        "deleted",
+    ):  # mostly empty
         if not value[key]:
             del value[key]
     return {"event": DONE, **value}

@@ -108,8 +108,8 @@ class AgentFetch:
         :meth:`Download.run`."""
         assert self._direct is not None
         wanted = self._wanted
-        keeps, live = wanted.options.written is not None, wanted.options.live
-        check_destination(wanted.destination, update=wanted.options.update, keeps=keeps, live=live)
+        owned, live = wanted.options.owned, wanted.options.live
+        check_destination(wanted.destination, update=wanted.options.update, owned=owned, live=live)
         try:
             with self._handing_over():
                 return self._run(time.monotonic())
@@ -377,7 +377,7 @@ class AgentFetch:
             update=wanted.options.update,
             durable=wanted.options.durable,
             link=wanted.link,
-            written=wanted.options.written,
+            owned=wanted.options.owned,
             inventory=wanted.options.inventory,
             progress=early.note_copied if early else partial(self._step, "copying"),
             wait_for_files=early.wait_for_files if early else None,

@@ -12,14 +12,20 @@ from __future__ import annotations
 import os
 from collections.abc import Callable
 from contextlib import AbstractContextManager, suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import Final, NamedTuple
 
 from peer.content.manifest import Kind
+from peer.fetching.destinations import name_of, names_path
 from peer.fetching.followed import intact
+from peer.fetching.sources import Sources
+from peer.fetching.updating import Updating
 from peer.files.destination import behind_symlink
 from peer.files.leftovers import remove_leftovers
+from peer.files.local_copy import LocalCopy
 from peer.files.mounts import KnownMount
+from peer.files.ownership import Ownership
 from peer.files.scan import Scanned, scan
 from peer.files.survey import has_second_names
 from peer.files.written import WrittenVersions
@@ -27,6 +33,7 @@ from peer.fleet.store.copying import copy_out
 from peer.following.options import LOG
 from peer.progress import Fetched
 from peer.tasks import Cancel, Scope
+from peer.transfer.download.request import FetchRequest
 from tracker_raft.errors import LocalError, P2PError
 from tracker_raft.support.system.locks import lock_within
 
@@ -48,6 +55,9 @@ class CopyTarget(NamedTuple):
     """Holds the lock of the shelf."""
     opened: Callable[[Path], AbstractContextManager[int]]
     """Opens a lock file."""
+    sources: Sources
+    request: FetchRequest
+    """The name and the destination, as the program has given them."""
 
 
 class _Unwanted(LocalError):
@@ -114,12 +124,18 @@ class LoadedCopy:
             dest /= self._to.leaf
         else:
             dest = behind_symlink(dest)
-        (written := WrittenVersions(dest)).load()
+        fetched = self._fetched
+        request = replace(self._to.request, offline=fetched.binding_age_s is not None)
+        request = request.resolved(fetched.content, fetched.record, dest)
+        written = WrittenVersions(dest, name_of(request))
+        owned = Ownership(written, follows=True, is_named=names_path(request))
+        copy = LocalCopy(dest, fetched.content, fetched.record, self._is_unwanted)
+        Updating(self._to.sources, request, owned, copy).apply_rule(files.manifest)
         is_known = [*written.manifests.values()] == [files.manifest]
         must_unlink = not link and has_second_names(dest)  # an earlier run may have linked them
         if must_unlink or not (is_known and intact(files.manifest, dest, self._is_unwanted)):
             check()
-            copy_out(files, dest, update=True, link=link, written=written, progress=check)
+            copy_out(files, dest, update=True, link=link, owned=owned, progress=check)
             remove_leftovers(dest)
 
     def _is_unwanted(self) -> bool:

@@ -91,8 +91,11 @@ class Shelf:
         self._turn = threading.Lock()  # under gevent, a wait in flock would also stop the holder
 
     def _target_at(self, dest: Path) -> CopyTarget:
-        shelf = self._directory, self._alone, _opened
-        return CopyTarget(dest, self._leaf, self._options.link, KnownMount(dest), *shelf)
+        shelf, options = (self._directory, self._alone, _opened), self._options
+        asked = FetchRequest(options.name, DownloadOptions(update=True), options.dest, follows=True)
+        return CopyTarget(
+            dest, self._leaf, options.link, KnownMount(dest), *shelf, self._fetcher.sources, asked
+        )
 
     def _kept_in(self, file: Path, files: Sequence[str] = ()) -> KeptFile:
         return KeptFile(file, self._options.name, self._host.cluster(), files)
@@ -192,7 +195,8 @@ class Shelf:
         options = replace(request.options, update=True, durable=True, previous=base)
         earlier = () if base is None else (base.manifest,)
         options = replace(options, on_manifest=seen.append, earlier=earlier)
-        fetched = self._fetcher.fetch(replace(request, options=options, dest=path, link=False))
+        request = replace(request, options=options, dest=path, link=False, is_stored=True)
+        fetched = self._fetcher.fetch(request)
         if seen and content_id(seen[-1].encode()) == fetched.content:
             return fetched, files_at(seen[-1], path)
         return fetched, scan(path, piece_bytes=request.known.piece_bytes if request.known else None)

@@ -18,6 +18,7 @@ from peer.content.manifest import Manifest, content_id
 from peer.fetching.cancelling import cancellable, reading_until
 from peer.files.changes import change_since, was_written_to
 from peer.files.listing import Listing, list_path
+from peer.files.records import note_shared
 from peer.files.scan import HashProgress, Scanned, hashed
 from peer.fleet.agent_socket.connection import AgentFailed, OptionalAgent
 from peer.fleet.agent_socket.location import sockets_of
@@ -232,6 +233,7 @@ class Push:
             listing = self._listing = self._listed or list_path(
                 request.path, request.follow_links, request.selection
             )
+            note_shared(request.path)
             if request.base is None:
                 self._patiently(lambda: checks.check_empty(self._peer, request, listing))
             checks.check_room(expected(self._agents, request.on), request, listing)

@@ -23,9 +23,9 @@ from peer.content.file_filter import select_files
 from peer.content.manifest import FileEntry, Kind, content_id
 from peer.files.delivery import Delivery
 from peer.files.destination import (
+    NoSpace,
     check_destination,
     check_kind,
-    check_names,
     explained,
     free_bytes,
     part_path,
@@ -36,12 +36,12 @@ from peer.files.kept_rights import link_keeps_readers
 from peer.files.leftovers import for_this_user, give_way_after, make_room, room_taken
 from peer.files.live import Live
 from peer.files.open_files import write_all
+from peer.files.ownership import Ownership
 from peer.files.partial import OnKept, Partial
 from peer.files.removal import remove
 from peer.files.scan import Scanned
 from peer.files.touches import has_coarse_time
 from peer.files.volume import volume_at
-from peer.files.written import WrittenVersions
 from peer.fleet.store.arriving import ArrivingTree
 from peer.fleet.store.disk import DISK
 from peer.fleet.store.file_times import date_after, state_of
@@ -81,7 +81,7 @@ def copy_out(
     durable: bool = False,
     progress: CopyProgress | None = None,
     only: Container[int] | None = None,
-    written: WrittenVersions | None = None,
+    owned: Ownership | None = None,
     inventory: Inventory | None = None,
     confirm: Callable[[], object] = lambda: None,
     wait_for_files: Callable[[], bool] | None = None,
@@ -89,8 +89,8 @@ def copy_out(
 ) -> None:
     """Copy or link a stored content to ``destination``.
 
-    ``only`` has the numbers of the files whose data is needed. ``written`` is the record of a
-    follower, which replaces only its own files. ``inventory`` knows the files at the destination.
+    ``only`` has the numbers of the files whose data is needed. ``owned`` records what is written,
+    and says which files may be destroyed. ``inventory`` knows the files at the destination.
     ``confirm`` is called before the final name is given, and may raise. ``wait_for_files`` is for a
     tree that still arrives: it returns True when more files may be there, and False once all are.
     ``live`` is given for a live version.
@@ -98,10 +98,9 @@ def copy_out(
     manifest = scanned.manifest
     selected = select_files(manifest, include)
     tree = manifest.kind is Kind.TREE
-    check_destination(destination, update=update, keeps=written is not None, live=live)
+    check_destination(destination, update=update, owned=owned, live=live)
     check_kind(destination, tree=tree)
     usual = part_path(destination, content_id(scanned.encoded or manifest.encode()))
-    check_names(manifest, usual)
     volume = volume_at(usual.parent)
     part = for_this_user(usual, volume)
     files = [n for n in selected.files if manifest.files[n].size and (only is None or n in only)]
@@ -109,7 +108,8 @@ def copy_out(
 
     def require_room(needed: int) -> None:
         if (free := make_room(destination, part, needed, partial.entries, free_bytes)) < needed:
-            raise LocalError(
+            delivery.note_room(free)
+            raise NoSpace(
                 f"{needed} bytes are to be copied, {free} are free in {part.parent}; the "
                 f"destination is unchanged{room_taken(destination, part)}"
             )
@@ -135,7 +135,7 @@ def copy_out(
             include=include,
             update=update,
             durable=durable,
-            written=written,
+            owned=owned,
             inventory=inventory,
             links=link,
             live=live,
@@ -153,7 +153,9 @@ def copy_out(
             copier.create_rest()
             partial.add_empty_files_and_links()
             if link and update:
-                _date_links((manifest.files[n].path for n in selected.files), destination, whole)
+                _date_links(
+                    (manifest.files[n].path for n in partial.selected.files), destination, whole
+                )
             delivery.prepare(check, _now_and_then(progress, copier.total, copier.total))
             with finishing():
                 delivery.move()

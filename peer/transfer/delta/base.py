@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import stat
 from bisect import bisect_right
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Container, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, suppress
 from functools import partial
 from itertools import accumulate, pairwise
@@ -43,9 +43,11 @@ class Base:
         return cls.of(list(zip(paths, found.sources, strict=True)))
 
     @classmethod
-    def at(cls, top: Path) -> Base:
-        """Make a base of the file or tree at ``top``, without hashing it or following links."""
-        return cls.of(sorted(_files_below(os.fspath(top)), key=lambda one: os.fsencode(one[0])))
+    def at(cls, top: Path, without: Container[str] = ()) -> Base:
+        """Make a base of the file or tree at ``top``, apart from the entries ``without``. It hashes
+        nothing, and follows no link."""
+        found = _files_below(os.fspath(top), without)
+        return cls.of(sorted(found, key=lambda one: os.fsencode(one[0])))
 
     @classmethod
     def of(cls, found: Sequence[tuple[str, SourceFile]]) -> Base:
@@ -105,10 +107,11 @@ def _open_source(sources: Sequence[SourceFile], file: int) -> Iterator[int]:
         os.close(fd)
 
 
-def _files_below(top: str) -> Iterator[tuple[str, SourceFile]]:
+def _files_below(top: str, without: Container[str]) -> Iterator[tuple[str, SourceFile]]:
     pending = [top]
     while pending:
-        place = pending.pop()
+        if (place := pending.pop())[len(top) + 1 :] in without:
+            continue
         try:
             status = os.lstat(place)
             if stat.S_ISDIR(status.st_mode):

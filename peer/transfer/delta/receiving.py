@@ -200,7 +200,7 @@ class DeltaReceiver:
     def _base(self) -> Base:
         if self._previous is not None:
             return Base.scanned(self._previous)
-        return Base.at(self._store.destination)
+        return Base.at(self._store.destination, self._store.users_paths)
 
     @cached_property
     def _extents(self) -> dict[str, tuple[int, int]]:
@@ -293,18 +293,29 @@ class DeltaReceiver:
         if found is None:
             self.works = True
             try:
-                known = None if self._store.inventory is None else self._store.inventory.hashes
-                found = scan(self._store.destination, progress=self._check_stop, known=known)
+                found = self._scanned()
             except P2PError:
                 return None
             finally:
                 self.works = False
+        if found is None:
+            return None
         base = Base.scanned(found)
         if base.files != self._base.files:
             return None
         return content_id(found.encoded or found.manifest.encode()), base
 
-    def _check_stop(self, done: int, total: int) -> None:
+    def _scanned(self) -> Scanned | None:
+        store, inventory = self._store, self._store.inventory
+        if inventory is not None and store.users_paths:  # a scan would read those too
+            return next(
+                filter(None, (inventory.intact(x, self._check_stop) for x in inventory.versions)),
+                None,
+            )
+        known = None if inventory is None else inventory.hashes
+        return scan(store.destination, progress=self._check_stop, known=known)
+
+    def _check_stop(self, done: int = 0, total: int = 0) -> None:
         if self._cancel.is_set():
             raise LocalError("stopped")
 

@@ -85,7 +85,7 @@ from tracker_raft.support.system.late_imports import LATE_IMPORT
 if TYPE_CHECKING:
     from peer.files.inventory import Inventory
     from peer.files.live import Live
-    from peer.files.written import WrittenVersions
+    from peer.files.ownership import Ownership
     from peer.transfer.delta.receiving import DeltaReceiver
 
 TICK_S = 0.1
@@ -171,9 +171,8 @@ class DownloadOptions:
     needs_pieces: Callable[[Manifest], bool] | None = None
     """A callback that decides from the manifest whether to fetch any piece. It runs after
     ``on_manifest``. If it returns False, the download ends and writes nothing."""
-    written: WrittenVersions | None = None
-    """The record of the versions that a follower wrote to the destination. With it, ``update``
-    replaces only the follower's own files."""
+    owned: Ownership | None = None
+    """Records what is written, and says which files ``update`` may destroy. Without it, all."""
     confirm: Callable[[], object] = lambda: None
     """A callback that runs just before the files get their final name. A :class:`P2PError` from it
     prevents the rename."""
@@ -363,8 +362,8 @@ class Download:
                 self.changed.notify_all()
 
     def _run(self) -> Fetched:
-        keeps, live = self._options.written is not None, self._options.live
-        check_destination(self._destination, update=self._options.update, keeps=keeps, live=live)
+        owned, live = self._options.owned, self._options.live
+        check_destination(self._destination, update=self._options.update, owned=owned, live=live)
         started_s = time.monotonic()
         seconds = None
         take_in, selection = self._connections.take_in, self._peers.order.selection
@@ -373,7 +372,7 @@ class Download:
             self.describe(bytearray(encoded))
         elif known := manifest_to_repair(self._options.local, self.content):
             self.describe(bytearray(known))
-        elif self._options.live is not None:  # the destination may lack only a file of this version
+        elif self._options.owned is not None:  # the destination may lack only a part of it
             for one in (one for one in self._options.earlier if one.id == self.content):
                 self.describe(Rebuilt(one, one, 0.0))
         try:
@@ -576,7 +575,7 @@ class Download:
                 stopped=self._scope.cancel.is_set,
                 sparse=isinstance(self._source, Demand),
                 verify=self._options.verify,
-                written=self._options.written,
+                owned=self._options.owned,
                 relay=self._options.relay if self._source is None else None,
                 inventory=self._options.inventory,
                 live=self._options.live,

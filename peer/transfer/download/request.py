@@ -55,8 +55,11 @@ class FetchRequest:
     """Whether the caller moves the seeded files right after the fetch, as an agent does into its
     store."""
     follows: bool = False
-    """Whether to replace only what earlier versions wrote at the destination, and keep every other
-    file."""
+    """Whether a subscriber fetches. It refuses no folder, and leaves edits of a live version."""
+    delete: bool = False
+    """Whether an update may destroy every file at the destination, and not only fetched ones."""
+    is_stored: bool = False
+    """Whether the destination belongs to this library, so that nothing is recorded about it."""
     known: FileRecord | None = None
     """The verified version that ``name`` just resolved to. It is used if retention has dropped it
     since, and saves the look-up of a content id."""

@@ -734,7 +734,7 @@ class UploadConnection:
                 self._channel.send(buffer[:filled])
 
     def _send_large(self, content: Content, span: Span) -> None:
-        if isinstance(content, Movable) and content.waits_for_readers:
+        if isinstance(content, Movable) and content.must_be_read(span.file):
             content.read(span, piece := memoryview(bytearray(span.length)))
             self.bytes_sent += span.length
             self._throttled(piece)

@@ -46,13 +46,23 @@ def records_directory() -> Path | None:
     return None if (state := user_state()) is None else state.absolute() / "watched"
 
 
+def watched_paths(name: str) -> set[str]:
+    """Return the real paths from which this user's watched shares have published ``name``."""
+    found = [] if (records := records_directory()) is None else records.glob(f"{_prefix(name)}*")
+    return {record.terms.path for record in map(_read, found) if record is not None}
+
+
+def _prefix(name: str) -> str:
+    return f"{hashlib.sha256(name.encode()).hexdigest()[:32]}-"
+
+
 class Recorder:
     """Keeps the record of the share of ``listing`` under ``name``. No method raises because of the
     disk: without a record, the share still works."""
 
     def __init__(self, name: str, listing: Listing) -> None:
         self._all, selection = records_directory(), listing.selection or Selection()
-        self._prefix = f"{hashlib.sha256(name.encode()).hexdigest()[:32]}-"
+        self._prefix = _prefix(name)
         self._top = listing.top
         terms = Terms(
             host=host_name(),

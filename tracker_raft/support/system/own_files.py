@@ -184,15 +184,17 @@ def is_locked(path: Path) -> bool:
         os.close(handle)
 
 
-def write_whole(path: Path, content: bytes) -> None:
-    """Write a file with mode 0600 completely or not at all. Raises ``OSError``."""
+def write_whole(path: Path, content: bytes, *, syncs: bool = True) -> None:
+    """Write a file with mode 0600 completely or not at all. Without ``syncs``, a power cut may
+    damage it. Raises ``OSError``."""
     # Each write has a file of its own: many processes may write one path at the same time.
     beside = path.with_name(f".{path.name}.{os.urandom(4).hex()}.new")
     try:
         with os.fdopen(open_own(beside, os.O_WRONLY | os.O_CREAT | os.O_TRUNC), "wb") as file:
             file.write(content)
-            file.flush()
-            os.fsync(file.fileno())
+            if syncs:
+                file.flush()
+                os.fsync(file.fileno())
         beside.replace(path)
     except BaseException:
         beside.unlink(missing_ok=True)

@@ -35,10 +35,11 @@ _CREDENTIALS = struct.Struct("3i")
 _LINUX_TCP_OPTIONS = {"TCP_CONGESTION": 13, "TCP_RTO_MIN_US": 45}
 """Options that the kernel may have although Python has no constant for them."""
 _AT_FDCWD = -100
+_BIRTH_TIME = 0x800
 _UNIQUE_MOUNT_ID = 0x4000
 _STATX_BYTES = 256
-_STATX = struct.Struct("=I140xQ")
-"""The fields ``stx_mask`` and ``stx_mnt_id`` of the result of ``statx``."""
+_STATX = struct.Struct("=I76xqI52xQ")
+"""The fields ``stx_mask``, ``stx_btime`` and ``stx_mnt_id`` of the result of ``statx``."""
 _PUNCH_HOLE_KEEP_SIZE = 3
 _START_WRITING = 2
 _MAC_RENAMES = {RENAME_NOREPLACE: (4, 0x80000), RENAME_EXCHANGE: (2, 0x40000)}
@@ -182,11 +183,22 @@ def _rename_on_a_mac(one: Path, other: Path, flag: int, capability: int) -> None
 def unique_mount_id(place: str | Path) -> int | None:
     """Return a number that no other mount than that of ``place`` has had since the system started.
     It is None before Linux 6.8."""
+    found = _statx(place, _UNIQUE_MOUNT_ID)
+    return None if found is None else int(found[-1])
+
+
+def birth_time_ns(place: str | Path) -> int | None:
+    """Return the time at which ``place`` was created, if Linux and its file system tell."""
+    found = _statx(place, _BIRTH_TIME)
+    return None if found is None else int(found[0] * 10**9 + found[1])
+
+
+def _statx(place: str | Path, wanted: int) -> list[int] | None:
     statx, found = _c_function("statx"), ctypes.create_string_buffer(_STATX_BYTES)
-    if statx is None or statx(_AT_FDCWD, os.fsencode(place), 0, _UNIQUE_MOUNT_ID, found) != 0:
+    if statx is None or statx(_AT_FDCWD, os.fsencode(place), 0, wanted, found) != 0:
         return None
-    known, mount = _STATX.unpack_from(found)
-    return int(mount) if known & _UNIQUE_MOUNT_ID else None
+    known, *fields = _STATX.unpack_from(found)
+    return fields if known & wanted else None
 
 
 def read_into(fd: int, view: memoryview, offset: int) -> int:

@@ -10,6 +10,7 @@ Rules
   between their lines, unless they have not grown for that long. People write at the end too.
 * Once the bytes of a file have changed under equal stamps, it rests only if two readings agree.
 * A new entry waits for the ignore files above it, and the old name of a file for the new one.
+  It then goes in the same version (:mod:`.renames`).
 """
 
 from __future__ import annotations
@@ -28,6 +29,7 @@ from peer.files.scan import Scanned
 from peer.transfer.watching import settling
 from peer.transfer.watching.live.fitting import fitting
 from peer.transfer.watching.live.published import Batch, Published, Put, above, unproven
+from peer.transfer.watching.live.renames import old_names
 from peer.transfer.watching.settling import Changes, Entry, is_lost
 from tracker_raft.config import MIB
 from tracker_raft.support.structs import dataclass
@@ -355,10 +357,21 @@ class Waiting:
             elif put is not None and self._change_of(path, now_s) is not None:
                 ready[path] = put
         times += self._hold_old_names(ready, gone, now_s)
-        batch = fitting(ready, self._changes, published, present) if ready else {}
+        batch = self._batch_of(ready) if ready else {}
         if batch and (at_s := self._next_version_s(batch, due, now_s)) > now_s:
             batch, times = {}, [*times, at_s]
         return Plan(orders, batch, min(times, default=math.inf))
+
+    def _batch_of(self, ready: Batch) -> Batch:
+        """Return what may be published of ``ready``, with the old names of its entries."""
+        present, published = self._present.entries, self._published.entries
+        renamed = old_names(ready, self._changes, self._published, present)
+        while True:
+            both = {**ready, **dict.fromkeys(renamed, Put(None))}
+            batch = fitting(both, self._changes, published, present)
+            if all(new in batch for new in renamed.values()):
+                return batch
+            renamed = {old: new for old, new in renamed.items() if new in batch}
 
     def _unsettled_rules(self, being_written: Collection[str], now_s: float) -> dict[str, float]:
         """Return the directories whose ignore files have not settled, and when they will have."""
@@ -436,16 +449,16 @@ class Waiting:
     ) -> list[float]:
         """Take the deletions out of ``ready`` whose files still wait under another name. Return
         when that ends."""
-        old_names = {old.inode: path for path, old in gone.items() if path in ready and old.inode}
+        by_inode = {old.inode: path for path, old in gone.items() if path in ready and old.inode}
         times = []
-        for path, change in self._changes.items() if old_names else ():
+        for path, change in self._changes.items() if by_inode else ():
             now = self._present.entries.get(path)
-            if path not in ready and isinstance(now, ListedFile) and now.inode in old_names:
-                old_name = old_names[now.inode]
+            if path not in ready and isinstance(now, ListedFile) and now.inode in by_inode:
+                old_name = by_inode[now.inode]
                 until_s = self._changes[old_name].changed_s + RENAMED_S
                 is_shorter = _size(now) < _size(gone[old_name])  # a new file has got the inode
                 if not is_shorter and (now_s < until_s or change.order is not None):
-                    del ready[old_names.pop(now.inode)]
+                    del ready[by_inode.pop(now.inode)]
                     times.append(max(until_s, now_s + settling.QUIET_S))
         return times
 

@@ -96,10 +96,11 @@ def test_a_directory_still_takes_the_place_of_a_folder(ann, folder, tmp_path):
     (tree := tmp_path / "tree").mkdir()
     (tree / "one").write_text("1")
     shared = ann.share(tree)
-    with pytest.raises(LocalError, match="your edits and deleting what this version lacks"):
+    with pytest.raises(LocalError, match="older copy, update it, which keeps your own files"):
         ann.fetch("tree", folder)
     assert "--update" not in get("tree", "-o", ".", status=1), "it would be refused"
-    assert texts(ann.fetch("tree", folder, update=True).path) == {"one": "1"}
+    assert "--delete" not in get("tree", "-o", ".", "--update", status=1), "it would be refused"
+    assert texts(ann.fetch("tree", folder, delete=True).path) == {"one": "1"}
     shared.close()
     ann.trackers.remove("tree")
     assert ann.fetch(shared.content, folder).already_there
@@ -139,7 +140,7 @@ def test_a_name_that_becomes_a_directory_does_not_replace_the_folder(ann, folder
     get("team/report", *advised_output(said), "--update")
     assert texts(folder) == {"photo": "mine", "old": "new", "report/page": "newer"}
     (folder / "report/stale").write_text("goes")
-    get("team/report", "-o", folder / "report", "--update")
+    get("team/report", "-o", folder / "report", "--update", "--delete")
     assert texts(folder / "report") == {"page": "newer"}
 
 

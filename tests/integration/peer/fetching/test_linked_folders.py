@@ -68,7 +68,7 @@ def test_a_fetch_fills_and_updates_the_folder_behind_a_symlink(ann, link, folder
     with pytest.raises(LocalError, match="--update"):
         ann.fetch("team/docs", dest)
     ann.fetch("team/docs", dest, update=True)
-    assert texts(folder) == DOCS and link.is_symlink()
+    assert texts(folder) == DOCS | {"a.kept": "edited"} and link.is_symlink()
     assert [*link.parent.iterdir(), *folder.parent.iterdir()] == [link, folder]
 
 

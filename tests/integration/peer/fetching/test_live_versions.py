@@ -15,7 +15,7 @@ from peer import NoSource
 from peer.fetching import live_versions
 from peer.files import keeping
 from peer.files.destination import partials_at
-from peer.files.written import record_directory
+from peer.files.records import record_directory
 from tracker_raft.errors import LocalError
 from tracker_raft.support.system import syscalls
 
@@ -210,14 +210,16 @@ def test_the_error_of_an_old_numbered_version_names_the_fetch_that_works(lab):
     assert described(lab.copy) == second
 
 
-def test_an_update_makes_the_copy_equal(lab):
+@pytest.mark.parametrize("delete", [False, True])
+def test_an_update_makes_each_published_file_right(lab, delete):
     lab.publish(WORK)
     lab.update()
     (lab.copy / "config").write_text("bob")
     (lab.copy / "tables/own").write_text("bob")
     lab.publish(second := WORK | {"report": "two"})
-    lab.update()
-    assert described(lab.copy) == second
+    lab.update(delete=delete)
+    own = {} if delete else {"config.kept": "bob", "tables/own": "bob"}
+    assert described(lab.copy) == second | own
 
 
 @pytest.mark.parametrize("by_agent", [False, pytest.param(True, marks=pytest.mark.full)])

@@ -132,8 +132,8 @@ def test_names_this_file_system_cannot_hold_are_refused_before_anything_is_writt
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Broken if one file replaces another where case does not count, or a tree comes in part."""
-    monkeypatch.setattr(destination, "_folds_case", lambda _: True)
-    with pytest.raises(LocalError, match="'A' and 'a' are the same name"):
+    monkeypatch.setattr("peer.files.names.is_one_name", lambda *_: True)
+    with pytest.raises(LocalError, match="'a' and 'A' are the same name"):
         fetch(world, tree([empty("A"), empty("a")]))
     monkeypatch.setattr(destination.os, "pathconf", lambda *_: 100)
     with pytest.raises(LocalError, match=r"has a name of 101 bytes, the file system .* holds 100"):

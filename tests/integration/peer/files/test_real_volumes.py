@@ -11,7 +11,18 @@ from threading import Event
 from types import SimpleNamespace
 
 import pytest
-from destinations import ANN, BOB, TEAM, as_user, copy, download, mode, open_directory, version
+from destinations import (
+    ANN,
+    BOB,
+    TEAM,
+    as_user,
+    copy,
+    download,
+    mode,
+    open_directory,
+    subscriber,
+    version,
+)
 from odd_volumes import mounted
 from peer_world import world_in
 from store_driver import PIECE, fill, listing, make_tree, store_for
@@ -22,13 +33,12 @@ from peer.fetching.left_partials import clear_left_partials
 from peer.files import failpoints
 from peer.files.delivery import whole_file
 from peer.files.destination import part_path
-from peer.files.keeping import recover
+from peer.files.keeping import finish_killed_merge
 from peer.files.leftovers import remove_leftovers
 from peer.files.live import Live
 from peer.files.local_copy import LocalCopy
 from peer.files.partial import BeingFetched, is_held
 from peer.files.scan import scan
-from peer.files.written import WrittenVersions
 from peer.fleet.store import ContentStore
 from tracker_raft.errors import LocalError
 from tracker_raft.support.system.own_files import write_whole
@@ -93,10 +103,10 @@ def is_there(scanned, path):
 def test_a_version_arrives_and_the_next_one_replaces_it(
     folder, tmp_path, bring, shape, follows, caplog
 ):
-    written = WrittenVersions(folder / "copy") if follows else None
+    owned = subscriber(folder / "copy") if follows else None
     for number in (1, 2):
         source, scanned = release(tmp_path, number, shape)
-        bring(scanned, folder / "copy", written=written)
+        bring(scanned, folder / "copy", owned=owned)
         assert held(folder / "copy") == held(source)
         assert os.listdir(folder) == ["copy"]  # noqa: PTH208
     assert not [one for one in caplog.messages if not one.startswith("deleted")]
@@ -105,17 +115,17 @@ def test_a_version_arrives_and_the_next_one_replaces_it(
 @on(*KINDS, "ignores case")
 @pytest.mark.parametrize("follows", [False, True])
 def test_a_live_version_arrives_without_the_file_that_nobody_serves(folder, tmp_path, follows):
-    written = WrittenVersions(folder / "copy") if follows else None
-    download(version(tmp_path, "one", "a/x", "a/y", "b/z"), folder / "copy", written=written)
+    owned = subscriber(folder / "copy") if follows else None
+    download(version(tmp_path, "one", "a/x", "a/y", "b/z"), folder / "copy", owned=owned)
     second = version(tmp_path, "two", "a/x", "a/y", "c/z")
-    options = {"update": True, "written": written, "live": (live := Live())}
+    options = {"update": True, "owned": owned, "live": (live := Live())}
     with closing(store_for(second, folder / "copy", **options)) as store:
         for span in second.manifest.pieces.spans(1, 2):
             store.put([span], memoryview(Path(second.sources[span.file].path).read_bytes()))
         store.finish()
     assert live.missing == {"a/x"}
     assert held(folder / "copy") == held(tmp_path / "two") | {"a/x": b"onea/x"}
-    download(second, folder / "copy", written=written, live=Live())
+    download(second, folder / "copy", owned=owned, live=Live())
     assert held(folder / "copy") == held(tmp_path / "two")
     assert os.listdir(folder) == ["copy"]  # noqa: PTH208
 
@@ -132,7 +142,7 @@ def test_an_update_of_some_files_leaves_the_others(folder, tmp_path, bring):
 @each_way
 @pytest.mark.parametrize("how", ["whole", "follows", "some files"])
 def test_a_name_that_changes_only_its_case_keeps_its_files(folder, tmp_path, bring, how):
-    options = {"written": WrittenVersions(folder / "copy")} if how == "follows" else {}
+    options = {"owned": subscriber(folder / "copy")} if how == "follows" else {}
     for text, paths in (("one", ["Data/x", "README"]), ("two", ["data/x", "readme"])):
         version(tmp_path, text, "other", *paths)
         for path in paths:
@@ -151,11 +161,11 @@ def test_a_name_that_changes_only_its_case_keeps_its_files(folder, tmp_path, bri
 def test_follow_leaves_no_old_file_in_a_directory_that_changes_its_case(
     folder, tmp_path, bring, own
 ):
-    written = WrittenVersions(top := folder / "copy")
-    bring(version(tmp_path, "one", "Data/x", "Data/old", "README"), top, written=written)
+    owned = subscriber(top := folder / "copy")
+    bring(version(tmp_path, "one", "Data/x", "Data/old", "README"), top, owned=owned)
     for data in own.values():
         (top / "Data/notes").write_bytes(data)
-    bring(version(tmp_path, "two", "data/x", "readme"), top, written=written)
+    bring(version(tmp_path, "two", "data/x", "readme"), top, owned=owned)
     found = {path.lower(): data for path, data in held(top).items()}
     assert found == {"data": True, "data/x": b"twodata/x", "readme": b"tworeadme", **own}
 
@@ -163,11 +173,11 @@ def test_follow_leaves_no_old_file_in_a_directory_that_changes_its_case(
 @on("ignores case", "plain")
 @pytest.mark.parametrize("last", ["Data/x", "data/y", "other"])
 def test_follow_knows_its_files_long_after_a_change_of_case(folder, tmp_path, last, caplog):
-    written = WrittenVersions(top := folder / "copy")
-    download(version(tmp_path, "one", "Data/x"), top, written=written)
+    owned = subscriber(top := folder / "copy")
+    download(version(tmp_path, "one", "Data/x"), top, owned=owned)
     (top / "Data/notes").write_text("mine")
-    download(version(tmp_path, "two", "data/x", "data/new", "data/1/2"), top, written=written)
-    download(version(tmp_path, "end", last), top, written=written)
+    download(version(tmp_path, "two", "data/x", "data/new", "data/1/2"), top, owned=owned)
+    download(version(tmp_path, "end", last), top, owned=owned)
     found = {path.lower(): data for path, data in held(on_disk(top)).items()}
     assert found == {"data": True, "data/notes": b"mine", last.lower(): f"end{last}".encode()}
     assert "needs its path" not in caplog.text
@@ -177,12 +187,12 @@ def test_follow_knows_its_files_long_after_a_change_of_case(folder, tmp_path, la
 def test_a_directory_that_changes_its_case_has_its_files_at_each_step(
     folder, tmp_path, monkeypatch
 ):
-    written, seen = WrittenVersions(top := folder / "copy"), set()
-    download(version(tmp_path, "one", "Data/a", "Data/b", "Data/c"), top, written=written)
+    owned, seen = subscriber(top := folder / "copy"), set()
+    download(version(tmp_path, "one", "Data/a", "Data/b", "Data/c"), top, owned=owned)
     monkeypatch.setattr(
         "peer.files.failpoints.reach", lambda *_: seen.add(tuple(listing(on_disk(top) / "Data")))
     )
-    download(version(tmp_path, "two", "data/a", "data/b", "data/c"), top, written=written)
+    download(version(tmp_path, "two", "data/a", "data/b", "data/c"), top, owned=owned)
     assert seen == {("a", "b", "c")}
 
 
@@ -224,39 +234,40 @@ def test_a_full_cache_names_its_own_remedy(folder, tmp_path):
 
 @on("ignores case")
 def test_follow_knows_a_file_with_a_letter_that_has_no_capital(folder, tmp_path):
-    written = WrittenVersions(top := folder / "copy")
+    owned = subscriber(top := folder / "copy")
     for text, path in ("one", "Data/Größe"), ("two", "data/Größe"):
-        download(version(tmp_path, text, path), top, written=written)
+        download(version(tmp_path, text, path), top, owned=owned)
     assert held(on_disk(top)) == {"Data": True, "Data/Größe": "twodata/Größe".encode()}
 
 
 @on("ignores case")
 def test_follow_keeps_an_edited_file_whose_name_changes_its_case(folder, tmp_path):
-    written = WrittenVersions(top := folder / "copy")
-    download(version(tmp_path, "one", "README"), top, written=written)
+    owned = subscriber(top := folder / "copy")
+    download(version(tmp_path, "one", "README"), top, owned=owned)
     (top / "README").write_text("mine")
-    download(version(tmp_path, "two", "readme"), top, written=written)
+    download(version(tmp_path, "two", "readme"), top, owned=owned)
     assert held(on_disk(top)) == {"readme": b"tworeadme", "readme.kept": b"mine"}
 
 
 @on("plain")
 def test_an_equal_copy_in_another_case_is_foreign_where_case_matters(folder, tmp_path):
-    written = WrittenVersions(top := folder / "copy")
-    download(version(tmp_path, "one", "readme"), top, written=written)
+    owned = subscriber(top := folder / "copy")
+    download(version(tmp_path, "one", "readme"), top, owned=owned)
     (top / "README").write_text("onereadme")
-    download(version(tmp_path, "two", "other"), top, written=written)
+    download(version(tmp_path, "two", "other"), top, owned=owned)
     assert held(top) == {"README": b"onereadme", "other": b"twoother"}
 
 
 @on("ignores case", "plain")
 def test_follow_keeps_files_that_are_already_there_in_another_case(folder, tmp_path):
-    written = WrittenVersions(top := folder / "copy")
-    download(version(tmp_path, "one", "Data/X", "Data/old"), top, written=written)
+    owned = subscriber(top := folder / "copy")
+    download(version(tmp_path, "one", "Data/X", "Data/old"), top, owned=owned)
     for tree in tmp_path / "two", top:
         if not (file := tree / "data/x").exists():
             file.parent.mkdir(parents=True)
             file.write_text("oneData/X")
-    recover(top, scan(tmp_path / "two").manifest, written)
+    owned.written.add(manifest := scan(tmp_path / "two").manifest)
+    finish_killed_merge(owned, manifest)
     found = sorted((path.lower(), data) for path, data in held(top).items())
     assert found == [("data", True), ("data/x", b"oneData/X")]
 
@@ -387,14 +398,14 @@ def test_a_stopped_command_leaves_no_mix_of_two_versions(folder, tmp_path, bring
         if name == "merge.moved":
             signal.raise_signal(signal.SIGTERM)
 
-    written = WrittenVersions(top := folder / "copy")
-    bring(version(tmp_path, "one", "a", "b"), top, written=written)
+    owned = subscriber(top := folder / "copy")
+    bring(version(tmp_path, "one", "a", "b"), top, owned=owned)
     (top / "own").write_text("mine")
     monkeypatch.setattr(failpoints, "reach", reach)
     before = signal.signal(signal.SIGTERM, Stopper(clock=lambda: 0.0))
     try:
         with pytest.raises(KeyboardInterrupt):
-            bring(version(tmp_path, "two", "a", "c"), top, written=written)
+            bring(version(tmp_path, "two", "a", "c"), top, owned=owned)
     finally:
         signal.signal(signal.SIGTERM, before)
     assert held(top) == {"a": b"twoa", "c": b"twoc", "own": b"mine"}
@@ -405,14 +416,14 @@ def test_a_stopped_command_leaves_no_mix_of_two_versions(folder, tmp_path, bring
 @pytest.mark.parametrize("follows", [False, True])
 def test_a_file_that_takes_the_name_of_a_directory_arrives_or_fails(folder, tmp_path, follows):
     """rclone 1.60 loses that file in its write cache, and reports no error."""
-    written = WrittenVersions(folder / "copy") if follows else None
-    download(version(tmp_path, "one", "x/y"), top := folder / "copy", written=written)
+    owned = subscriber(folder / "copy") if follows else None
+    download(version(tmp_path, "one", "x/y"), top := folder / "copy", owned=owned)
     second = version(tmp_path, "two", "x")
     try:
-        download(second, top, written=written)
+        download(second, top, owned=owned)
     except LocalError as error:
         assert "fetch again" in str(error)
-        download(second, top, written=written)
+        download(second, top, owned=owned)
     assert held(top) == {"x": b"twox"}
 
 
@@ -446,7 +457,7 @@ def test_new_files_get_the_modes_of_cp_and_private_ones_stay_private(folder, tmp
 def test_each_file_of_a_large_update_is_synced_on_any_fuse_mount(folder, tmp_path, monkeypatch):
     copy(version(tmp_path, "one", "a"), folder / "copy")
     synced = []
-    monkeypatch.setattr("peer.files.delivery.SYNCED_ENTRIES_MAX", 1)
+    monkeypatch.setattr("peer.files.syncing.SYNCED_ENTRIES_MAX", 1)
     monkeypatch.setattr(os, "fsync", lambda fd: synced.append(Path(f"/dev/fd/{fd}").resolve().name))
     copy(version(tmp_path, "two", "a", "b", "c"), folder / "copy")
     assert {"a", "b", "c"} <= set(synced)

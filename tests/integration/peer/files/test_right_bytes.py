@@ -193,7 +193,7 @@ def test_a_damaged_destination_is_not_already_there(peer, source, tmp_path, how)
     OF_A_TREE[how](copy)
     with pytest.raises(LocalError, match="exists"):
         peer.fetch("tree", copy)
-    assert not peer.fetch("tree", copy, update=True).already_there
+    assert not peer.fetch("tree", copy, update=True, delete=True).already_there
     assert same(copy, source)
 
 

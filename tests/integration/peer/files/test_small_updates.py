@@ -28,13 +28,14 @@ from peer.files import inventory, resume, scan, stamps
 UPDATE = """
 import sys
 from pathlib import Path
+from peer.files.ownership import Ownership
 from peer.files.scan import scan
 from peer.files.written import WrittenVersions
 from peer.fleet.store.copying import copy_out
 source, dest = map(Path, sys.argv[1:3])
-written = WrittenVersions(dest) if sys.argv[3] == "True" else None
-written and written.load()
-copy_out(scan(source, piece_bytes=16384), dest, update=True, written=written)
+(written := WrittenVersions(dest)).load()
+owned = Ownership(written, follows=sys.argv[3] == "True")
+copy_out(scan(source, piece_bytes=16384), dest, update=True, owned=owned)
 """
 
 
@@ -131,7 +132,8 @@ def test_a_destination_that_keeps_changing_still_gets_the_version(lab):
 
     lab.publish(new := edited(OLD, EDITS["one file"]))
     lab.update(on_start=spoil)
-    assert (described(lab.copy), victims) == (new, [])
+    kept = dict.fromkeys(["top.kept", "b/four.kept", "b/c/three.kept"], "mine")
+    assert (described(lab.copy), victims) == (new | kept, [])
 
 
 def test_a_copy_that_seeds_serves_the_files_that_stayed(lab, tmp_path):
@@ -142,12 +144,11 @@ def test_a_copy_that_seeds_serves_the_files_that_stayed(lab, tmp_path):
 
 
 @pytest.mark.parametrize("follows", [False, True])
-@pytest.mark.parametrize("stage", ["update.linked", "finish.moved"])
+@pytest.mark.parametrize("stage", ["update.linked", "merge.moved"])
 def test_the_links_of_a_killed_update_make_no_later_one_copy(tmp_path, follows, stage):
     (dest := Copy(tmp_path, download, follows)).get(OLD)
     before = inodes(dest.place)["large"]
     published(tmp_path / "middle", middle := edited(OLD, EDITS["two far apart"]))
-    stage = "merge.moved" if follows and stage == "finish.moved" else stage
     words = [sys.executable, "-c", UPDATE, tmp_path / "middle", dest.place, str(follows)]
     done = subprocess.run(words, env={**os.environ, "P2P_FAILPOINT": stage}, check=False)
     assert done.returncode == -signal.SIGKILL

@@ -50,11 +50,9 @@ def test_a_restart_ends_the_hard_links_to_a_loaded_version(share, tmp_path):
         wait_until(lambda: (copy / "large").stat().st_nlink == 1, "the file is a copy")
 
 
-@pytest.mark.parametrize(("name", "kept"), [("m", {}), ("other", {"top": "t"})])
-def test_a_follower_takes_over_the_copy_of_a_fetch(
-    share, publisher, tmp_path, monkeypatch, name, kept
-):
-    """The trackers have forgotten that version. The files of another name stay the user's."""
+@pytest.mark.parametrize("name", ["m", "other"])
+def test_a_follower_takes_over_the_copy_of_a_fetch(share, publisher, tmp_path, monkeypatch, name):
+    """The trackers have forgotten that version."""
     monkeypatch.setenv("P2P_HASH_CACHE", str(tmp_path / "hashes"))
     published(tmp_path / "first", {"top": "t", "one": "1"})
     with publisher.host.share(tmp_path / "first", name):
@@ -63,4 +61,4 @@ def test_a_follower_takes_over_the_copy_of_a_fetch(
     share(new := {"one": "1", "two": "2"})
     with peer.follow("m", copy) as versions:
         next(versions)
-    assert described(copy) == new | kept
+    assert described(copy) == new

@@ -5,16 +5,24 @@ import logging
 from unicodedata import normalize
 
 import pytest
+from destinations import download
 
 from peer.content.file_filter import compile_patterns, spelled_by
 from peer.files.listing import walk
-from peer.files.merging import deliver
 from peer.files.mistakes import patterns_from_outside
+from peer.files.ownership import Ownership
+from peer.files.scan import scan
 from peer.files.selection import Selection
+from peer.files.written import WrittenVersions
 
 FORMS = "NFC", "NFD"
 each_pair = pytest.mark.parametrize(("typed", "stored"), [*itertools.product(FORMS, FORMS)])
 TREE = "résumé.txt", "resume.txt", "été/a.csv", "été/ça/b.csv", "한글.txt"
+
+
+def deliver(source, copy, pattern):
+    owned = Ownership(WrittenVersions(copy), deletes=True)
+    download(scan(source), copy, include=[pattern], owned=owned)
 
 
 def write(top, paths, form, text=""):
@@ -84,7 +92,7 @@ def test_an_update_deletes_only_what_matches_and_names_it(tmp_path, caplog, type
     write(part, ["été/a.csv"], stored, "new")
     write(copy, ["été/a.csv", "été/old.csv", "été/mine.txt", "ete/mine.csv"], stored, "old")
     with caplog.at_level(logging.WARNING):
-        deliver(part, copy, [normalize(typed, "été/*.csv")], update=True, durable=False)
+        deliver(part, copy, normalize(typed, "été/*.csv"))
     assert listed(copy, Selection()) == {"été/a.csv", "été/mine.txt", "ete/mine.csv"}
     assert (copy / normalize(stored, "été/a.csv")).read_text() == "new"
     assert "deleted 1 file" in caplog.text and "old.csv" in caplog.text
@@ -99,7 +107,7 @@ def test_an_update_keeps_the_twin_of_the_file_that_it_spells(tmp_path, typed, ot
     if (copy / normalize(typed, "é.txt")).exists():
         pytest.skip("this volume has no twins")
     write(copy, ["é.txt"] if has_both else [], typed, "old")
-    deliver(part, copy, [normalize(typed, "é.txt")], update=True, durable=False)
+    deliver(part, copy, normalize(typed, "é.txt"))
     found = [(copy / normalize(form, "é.txt")).read_text() for form in (typed, other)]
     assert found == ["new", "mine"]
 

@@ -18,13 +18,13 @@ from destinations import (
     mount,
     needs_root,
     open_directory,
+    subscriber,
     version,
 )
 
-from peer.files import delivery
+from peer.files import syncing
 from peer.files.delivery import whole_file
 from peer.files.scan import scan
-from peer.files.written import WrittenVersions
 from peer.gateways.hub.cache import _link_blob
 from tracker_raft.errors import LocalError
 
@@ -46,7 +46,7 @@ def fetch(request):
 def update(request, fetch, top, monkeypatch):
     """Brings a version to ``top/dest``, and gives the call that replaces it."""
     dest, way = top / "dest", request.param
-    options = {"written": WrittenVersions(dest)} if "followed" in way else {}
+    options = {"owned": subscriber(dest)} if "followed" in way else {}
     if way == "mounted":
         mount(monkeypatch, dest)
     fetch(version(top, "one", "d/f"), dest, **options)
@@ -126,8 +126,8 @@ def test_a_single_file_is_synced_first_and_keeps_its_mode(top, way, old, monkeyp
 @pytest.mark.parametrize("many", [False, True])
 def test_a_failed_sync_replaces_nothing(top, update, monkeypatch, many):
     if many:
-        monkeypatch.setattr(delivery, "SYNCED_ENTRIES_MAX", 1)
-        monkeypatch.setattr(delivery.syscalls, "sync_file_system", failing(errno.EIO))
+        monkeypatch.setattr(syncing, "SYNCED_ENTRIES_MAX", 1)
+        monkeypatch.setattr(syncing.syscalls, "sync_file_system", failing(errno.EIO))
     else:
         monkeypatch.setattr(os, "fsync", failing(errno.EIO))
     with pytest.raises(LocalError, match="Input/output"):
@@ -284,7 +284,7 @@ def test_without_unnamed_files_a_replacement_is_private_and_a_failure_leaves_not
 @pytest.mark.parametrize("is_followed", [False, True])
 def test_a_read_only_directory_that_only_loses_a_file_keeps_its_mode(top, fetch, is_followed):
     dest = top / "dest"
-    options = {"written": WrittenVersions(dest)} if is_followed else {}
+    options = {"owned": subscriber(dest)} if is_followed else {}
     fetch(version(top, "one", "f", "d/f"), dest, **options)
     (dest / "d/own").touch()
     (dest / "d").chmod(0o550)

@@ -15,21 +15,23 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from destinations import download, version
 from store_driver import PIECE, fill, listing, make_tree, store_for
 
 from peer.content.manifest import FileEntry, Kind, Manifest, content_id
-from peer.files import final_name, mounts, removal
+from peer.files import final_name, mounts, names, removal
 from peer.files.destination import (
-    case_collision,
     check_destination,
-    check_names,
     part_path,
     partials_of_others,
 )
 from peer.files.final_name import give_name
+from peer.files.names import check_names, look_alikes
 from peer.files.scan import Scanned, scan
 from peer.files.store import PieceFiles
+from peer.files.swapping import swap
 from tracker_raft.errors import LocalError
+from tracker_raft.support.system import syscalls
 
 
 def tree_of(*paths: str) -> Manifest:
@@ -40,13 +42,14 @@ def tree_of(*paths: str) -> Manifest:
 # -- names the file system cannot hold ------------------------------------------------------------
 
 
-def test_a_name_that_is_too_long_there_is_refused_by_name(tmp_path: Path) -> None:
+def test_a_name_that_is_too_long_there_is_refused_by_name(tmp_path, monkeypatch) -> None:
     """Broken if half of a tree is fetched before a name turns out to be impossible."""
+    check_names(tree_of(f"a/{'n' * 255}"), tmp_path / ".p.part")
+    monkeypatch.setattr(os, "pathconf", lambda *_: 143)
     long = "n" * 144
     with pytest.raises(LocalError, match=f"'a/{long}' has a name of 144 bytes, .* holds 143; noth"):
-        check_names(tree_of(f"a/{long}"), tmp_path / ".p.part", name_bytes_max=143)
-    check_names(tree_of(f"a/{'n' * 143}"), tmp_path / ".p.part", name_bytes_max=143)
-    check_names(tree_of(f"a/{'n' * 255}"), tmp_path / ".p.part")
+        check_names(tree_of(f"a/{long}"), tmp_path / ".p.part")
+    check_names(tree_of(f"a/{'n' * 143}"), tmp_path / ".p.part")
 
 
 def test_a_path_that_is_too_long_there_is_refused_before_anything_is_made(tmp_path: Path) -> None:
@@ -57,21 +60,27 @@ def test_a_path_that_is_too_long_there_is_refused_before_anything_is_made(tmp_pa
     assert listing(tmp_path) == []
 
 
-def test_names_that_differ_in_case_only_are_refused_where_they_are_one(tmp_path: Path) -> None:
+@pytest.mark.parametrize(
+    ("one", "other", "how"),
+    [("README", "readme", "case"), ("cafe\u0301", "caf\xe9", "the form of an accent")],
+)
+def test_two_names_are_refused_where_they_are_one(tmp_path, monkeypatch, one, other, how) -> None:
     """Broken if one file of a tree silently replaces another."""
-    manifest, part = tree_of("docs/README", "docs/readme"), tmp_path / ".p.part"
-    with pytest.raises(LocalError, match="'docs/README' and 'docs/readme' are the same name"):
-        check_names(manifest, part, folds_case=lambda _: True)
+    manifest, part = tree_of(f"docs/{one}", f"docs/{other}"), tmp_path / ".p.part"
     check_names(manifest, part)  # this file system tells them apart
     assert listing(tmp_path) == [], "the probe is gone"
-    check_names(tree_of("a", "b"), part, folds_case=lambda _: pytest.fail("not to be asked"))
+    monkeypatch.setattr(names, "is_one_name", lambda *_: True)
+    with pytest.raises(LocalError, match=f"'docs/{other}' and 'docs/{one}' are the same .* {how}"):
+        check_names(manifest, part)
+    check_names(tree_of("a", "b"), part)
 
 
 def test_directories_collide_as_well() -> None:
     """Broken if the files of two directories end up in one."""
-    assert case_collision(["Docs/a", "docs/b"]) in (("Docs", "docs"), ("docs", "Docs"))
-    assert case_collision(["straße", "STRASSE"]) == ("straße", "STRASSE")
-    assert case_collision(["a/b", "a/c", "d"]) is None
+    assert look_alikes(["Docs/a", "docs/a"]) == [["Docs", "docs"]]
+    assert look_alikes(["straße", "STRASSE"]) == [["STRASSE", "straße"]]
+    assert look_alikes(["ırmak", "Irmak"]) == [["Irmak", "ırmak"]]
+    assert look_alikes(["a/b", "a/c", "d"]) == []
 
 
 # -- replacing what is there ----------------------------------------------------------------------
@@ -230,15 +239,16 @@ def test_a_directory_of_a_lower_layer_is_replaced(
     """Broken: what came with a container's image cannot be updated (EXDEV)."""
 
     def other_layer(one: Path, other: Path, flags: int) -> None:
-        raise OSError(errno.EXDEV, os.strerror(errno.EXDEV))
+        if flags == syscalls.RENAME_EXCHANGE:
+            raise OSError(errno.EXDEV, os.strerror(errno.EXDEV))
+        rename(one, other, flags)
 
-    monkeypatch.setattr(final_name.syscalls, "rename_with_flags", other_layer)
-    part, copy = tmp_path / ".copy.part", tmp_path / "copy"
-    for path, text in ((part, "new"), (copy, "old")):
-        path.mkdir()
-        (path / text).touch()
-    assert not give_name(part, copy, update=True)
-    assert listing(tmp_path) == ["copy", "copy/new"]
+    rename = syscalls.rename_with_flags
+    monkeypatch.setattr(syscalls, "rename_with_flags", other_layer)
+    (copy := tmp_path / "box/copy").mkdir(parents=True)
+    (copy / "old").touch()
+    download(version(tmp_path, "two", "new"), copy)
+    assert listing(tmp_path / "box") == ["copy", "copy/new"]
 
 
 def test_what_other_contents_have_left_for_a_place_is_found(tmp_path: Path) -> None:
@@ -328,6 +338,7 @@ def test_an_update_takes_what_is_the_same_from_the_old_content(tmp_path: Path) -
     scanned = make_tree(source)
     copy.mkdir()
     (copy / "moved").write_bytes((source / "deep/er/large").read_bytes())
+    (copy / "moved").chmod(0o755)  # or it would only be renamed
     (copy / "run").symlink_to(source / "run")
     store = store_for(scanned, copy, update=True)
     large = 3 * PIECE + 1
@@ -368,11 +379,11 @@ def test_a_file_system_that_cannot_swap_will_do(
     for path, text in ((part, "new"), (copy, "old")):
         path.mkdir()
         (path / "f").write_text(text)
-    assert give_name(part, copy, update=True)
+    assert swap(part, copy, "")
     assert ((copy / "f").read_text(), (part / "f").read_text()) == ("new", "old")
     with pytest.raises(LocalError, match="copy appeared during the fetch"):
-        give_name(part, copy, update=False)
-    assert not give_name(part, tmp_path / "other", update=False)
+        give_name(part, copy)
+    give_name(part, tmp_path / "other")
     assert (tmp_path / "other/f").read_text() == "old"
 
 
@@ -381,7 +392,7 @@ def test_a_swap_that_fails_says_why(tmp_path: Path) -> None:
     (tmp_path / "part").mkdir()
     with pytest.raises(FileNotFoundError, match="none"):
         final_name.syscalls.rename_with_flags(
-            tmp_path / "part", tmp_path / "none", final_name.RENAME_EXCHANGE
+            tmp_path / "part", tmp_path / "none", syscalls.RENAME_EXCHANGE
         )
 
 

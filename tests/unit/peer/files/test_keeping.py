@@ -1,19 +1,15 @@
 """A follower's delivery removes its own directories, and none of the user's."""
 
-import pytest
+from pathlib import Path
 
-from peer.files.keeping import deliver_keeping
-from peer.files.scan import scan
-from peer.files.written import WrittenVersions
+import pytest
+from destinations import download, subscriber, version
 
 
 def deliver(destination, path):
     """Deliver a version whose only file is at ``path``."""
-    part = destination.with_name("part")
-    (part / path).parent.mkdir(parents=True)
-    (part / path).write_text(path)
-    written = WrittenVersions(destination)
-    deliver_keeping(part, destination, scan(part).manifest, written, durable=False)
+    scanned = version(destination.parent, f"with {Path(path).name}", path)
+    download(scanned, destination, owned=subscriber(destination))
 
 
 @pytest.mark.parametrize(

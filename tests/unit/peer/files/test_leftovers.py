@@ -12,8 +12,8 @@ import pytest
 from store_driver import PIECE, fill, listing, make_tree, store_for
 from waiting import wait_until
 
-from peer.files import final_name, touches
 from peer.files import store as store_module
+from peer.files import touches
 from peer.files.partial import PartialChanged
 from peer.files.scan import scan
 from tracker_raft.support.system.write_watch import WriteWatch
@@ -45,7 +45,7 @@ def test_an_update_removes_a_read_only_tree(home, monkeypatch, mode, mounted):
     for directory in ("deep/er", "deep"):
         (copy / directory).chmod(mode)
     if mounted:
-        monkeypatch.setattr(final_name, "is_filled", lambda path: path == copy)
+        monkeypatch.setattr("peer.files.steps.is_filled", lambda path: path == copy)
     else:
         copy.chmod(0o555)
     store = store_for(scanned, copy, update=True)

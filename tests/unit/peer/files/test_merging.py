@@ -1,4 +1,4 @@
-"""An update with ``include`` changes only the matching entries, from peers and from the store."""
+"""An update with ``include`` and ``delete`` changes only the matching entries, from any source."""
 
 import errno
 import os
@@ -7,8 +7,10 @@ import pytest
 
 from peer.content.manifest import content_id
 from peer.files import failpoints, final_name
+from peer.files.ownership import Ownership
 from peer.files.scan import scan
 from peer.files.store import PieceFiles
+from peer.files.written import WrittenVersions
 from peer.fleet.store.copying import copy_out
 from tracker_raft.errors import LocalError
 
@@ -36,7 +38,8 @@ def update(request, tmp_path):
     manifest = scanned.manifest
 
     def run(destination, *include):
-        how = {"include": include, "update": True}
+        owned = Ownership(WrittenVersions(destination), deletes=True)
+        how = {"include": include, "update": True, "owned": owned}
         if request.param != "fetch":
             copy_out(scanned, destination, link=request.param == "link", **how)
             return

@@ -15,7 +15,8 @@ import pytest
 
 from peer.files import locking, mounts
 from peer.files.destination import check_destination
-from peer.files.final_name import give_name, move_to_new
+from peer.files.final_name import move_to_new
+from peer.files.swapping import swap
 from peer.files.volume import exchanges_names
 from tracker_raft.errors import LocalError
 from tracker_raft.support.system import inotify, syscalls
@@ -83,7 +84,7 @@ def test_a_rename_is_atomic_where_the_volume_declares_it(volume, tmp_path, is_ab
         (tmp_path / name / "file").write_text(name)
     with pytest.raises(LocalError, match="appeared"):
         move_to_new(tmp_path / "new/file", tmp_path / "old/file")
-    give_name(tmp_path / "new", tmp_path / "old", update=True)
+    assert swap(tmp_path / "new", tmp_path / "old", "")
     assert [(tmp_path / one / "file").read_text() for one in ("new", "old")] == ["old", "new"]
     assert volume.flags == [EXCLUSIVE, SWAP] * is_able
     assert exchanges_names(tmp_path) == is_able

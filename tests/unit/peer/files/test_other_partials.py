@@ -18,13 +18,13 @@ from destinations import (
     mount,
     needs_root,
     open_directory,
+    subscriber,
     version,
 )
 from store_driver import fill, listing, store_for
 
 from peer.files.leftovers import remove_leftovers
 from peer.files.partial import BeingFetched
-from peer.files.written import WrittenVersions
 from tracker_raft.errors import LocalError
 
 both_kinds = pytest.mark.parametrize("paths", [(), ("f",)], ids=["file", "tree"])
@@ -104,21 +104,21 @@ def test_an_old_tree_that_was_set_aside_stays_until_it_is_replaced(top):
 
 
 def test_the_tree_of_a_killed_switch_gives_way_except_for_the_users_files(top):
-    written = WrittenVersions(dest := top / "dest")
-    download(old := version(top, "one", "f"), dest, written=written)
+    owned = subscriber(dest := top / "dest")
+    download(old := version(top, "one", "f"), dest, owned=owned)
     copy(old, spare := top / ".dest.switch")
     (spare / "own").touch()
-    download(version(top, "two", "f"), dest, written=written, free=full_with(spare))
+    download(version(top, "two", "f"), dest, owned=owned, free=full_with(spare))
     assert listing(dest) == ["f", "own"]
 
 
 @needs_root
 def test_a_switch_that_a_stranger_has_planted_brings_no_files(top):
-    written = WrittenVersions(dest := top / "dest")
+    owned = subscriber(dest := top / "dest")
     version(top, ".dest.switch", "planted")
     os.chown(top / ".dest.switch", BOB, BOB)
     for text in ("one", "two"):
-        download(version(top, text, "f"), dest, written=written)
+        download(version(top, text, "f"), dest, owned=owned)
     assert listing(dest) == ["f"]
 
 

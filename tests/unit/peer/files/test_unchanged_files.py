@@ -32,8 +32,9 @@ from edited_trees import (
 from waiting import LIMIT_S
 
 from peer.content.file_filter import patterns_of
-from peer.files import failpoints, inventory, resume, stamps, turns, written
+from peer.files import failpoints, inventory, known_files, resume, stamps, turns
 from peer.files.destination import NoSpace
+from peer.files.ownership import Ownership
 from peer.files.partial import PartialChanged
 from peer.files.written import WrittenVersions
 from tracker_raft.errors import Damaged
@@ -61,7 +62,7 @@ def reads(tmp_path, monkeypatch):
     """The old files that are opened to be hashed, by their names."""
     if not stamps.are_reliable(tmp_path):
         pytest.skip("the change times of this file system do not show every write")
-    names, plain_open, matches = [], resume._open, written._hashes_match
+    names, plain_open, matches = [], resume._open, known_files._hashes_match
 
     def opened(place):
         if ".part" not in place:
@@ -70,7 +71,7 @@ def reads(tmp_path, monkeypatch):
 
     monkeypatch.setattr(resume, "_open", opened)
     monkeypatch.setattr(
-        written,
+        known_files,
         "_hashes_match",
         lambda place, *more: names.append(place.name) or matches(place, *more),
     )
@@ -214,8 +215,7 @@ def test_no_file_that_stays_is_read_also_after_it_was_linked(dest, reads):
         assert set(reads) <= {Path(path).name for path in EDITS[edit]}
 
 
-def test_a_follower_reads_a_replaced_file_once(tmp_path, reads):
-    (dest := Copy(tmp_path, download, follows=True)).get(OLD)
+def test_an_update_reads_a_replaced_file_once(dest, reads):
     dest.get(OLD)
     reads.clear()
     dest.get(edited(OLD, {"large": LARGE[:-4] + "new\n"}))
@@ -270,7 +270,7 @@ def test_a_file_that_was_rewritten_under_its_old_date_is_replaced(dest):
     dest.get(entries := edited(OLD, EDITS["two far apart"]))
     rewrite_secretly(dest.place / "b/four", "x")
     dest.get(entries := edited(entries, EDITS["a new file"]))
-    assert described(dest.place) == entries | ({"b/four.kept": "x"} if dest.follows else {})
+    assert described(dest.place) == entries | {"b/four.kept": "x"}
 
 
 def hide_change_times(monkeypatch):
@@ -297,9 +297,11 @@ def test_unreliable_stamps_spare_no_file(tmp_path, follows, monkeypatch):
 
 @pytest.mark.parametrize("edit", [{"b/four": "new"}, {"b/four": ...}])
 @pytest.mark.parametrize("bring", [download, copy])
-def test_a_follower_destroys_no_file_on_the_word_of_its_stamps(tmp_path, bring, edit, monkeypatch):
+def test_an_update_destroys_no_file_on_the_word_of_its_stamps(
+    tmp_path, follows, bring, edit, monkeypatch
+):
     hide_change_times(monkeypatch)
-    (dest := Copy(tmp_path, bring, follows=True)).get(OLD)
+    (dest := Copy(tmp_path, bring, follows)).get(OLD)
     dest.get(OLD)
     rewrite_secretly(dest.place / "b/four", "x")
     dest.get(edited(OLD, edit))
@@ -317,15 +319,14 @@ def test_a_file_that_changes_during_the_fetch_does_not_stay(tmp_path, follows, h
     assert described(dest.place).items() >= new.items()
 
 
-def test_a_file_that_appears_during_the_fetch_goes_with_the_same_step(tmp_path):
-    (dest := Copy(tmp_path, download, follows=False)).get(OLD)
+def test_with_delete_a_file_that_appears_during_the_fetch_goes_with_the_same_step(tmp_path):
+    (dest := Copy(tmp_path, download, follows=False, deletes=True)).get(OLD)
     with dest.store(new := edited(OLD, EDITS["one file"])) as store:
         store.finish(confirm=(dest.place / "b/mine").touch)
     assert described(dest.place) == new
 
 
-def test_a_save_just_before_the_one_rename_is_kept(tmp_path, monkeypatch):
-    (dest := Copy(tmp_path, download, follows=True)).get(OLD)
+def test_a_save_just_before_the_one_rename_is_kept(dest, monkeypatch):
     rename = syscalls.rename_with_flags
 
     def save_first(new, old, flags):
@@ -338,17 +339,85 @@ def test_a_save_just_before_the_one_rename_is_kept(tmp_path, monkeypatch):
     assert described(dest.place) == new | {"a/one.kept": "mine"}
 
 
-def test_a_follower_beside_own_files_keeps_dates_and_directories(tmp_path, reads):
-    (dest := Copy(tmp_path, download, follows=True)).get(OLD)
-    own = {"mine/notes": LARGE + "!", "b/mine": "m"}
+def test_a_version_arrives_in_one_step_beside_own_files(dest, tmp_path, reads, monkeypatch):
+    own = {"mine/notes": LARGE + "!", "mine/empty": DIRECTORY, "b/mine": "m", "b/c/to": "->run"}
     published(tmp_path / "own", own)
-    shutil.copytree(tmp_path / "own", dest.place, dirs_exist_ok=True)
+    shutil.copytree(tmp_path / "own", dest.place, dirs_exist_ok=True, symlinks=True)
     age(dest.place)
-    before = inodes(dest.place)
+    before, seen = inodes(dest.place), []
+    look_after_each_call(monkeypatch, lambda: seen.append(described(dest.place)))
     dest.get(new := edited(OLD, edit := EDITS["two in a directory"] | {"b/four": ...}))
     assert (described(dest.place), with_new_date(dest.place)) == (new | own, changed_by(edit))
-    assert inodes(dest.place)["a"] == before["a"]
+    assert [one for one in seen if one not in (OLD | own, new | own)] == []
+    after = inodes(dest.place)
+    assert [path for path in ("mine", *own) if after[path] != before[path]] == []
+    assert [one.name for one in dest.place.parent.iterdir()] == ["dest"]
     assert "notes" not in reads
+
+
+@pytest.mark.parametrize("path", ["note", "b/note", "mine/note"])
+@pytest.mark.parametrize("is_there", [False, True], ids=["new", "saved again"])
+def test_a_file_that_is_saved_after_it_was_linked_keeps_its_path(dest, monkeypatch, path, is_there):
+    def save(text):
+        (draft := dest.top / "draft").write_text(text)
+        draft.replace(dest.place / path)
+
+    (dest.place / "mine").mkdir()
+    if is_there:
+        save("first")
+    monkeypatch.setattr(failpoints, "reach", lambda at, *_: at == "update.linked" and save("last"))
+    dest.get(new := edited(OLD, EDITS["two far apart"]))
+    assert described(dest.place) | {"mine": None} == new | {path: "last", "mine": None}
+    assert [one.name for one in dest.place.parent.iterdir()] == ["dest"]
+
+
+def test_own_files_that_cannot_be_linked_stay_in_their_directories(dest, monkeypatch):
+    (dest.place / "b/mine").write_text("m")
+    link, before = os.link, inodes(dest.place)["b"]
+    refusing = lambda one, *more, **named: (  # noqa: E731
+        refuse(errno.EPERM) if str(one).endswith("mine") else link
+    )(one, *more, **named)
+    monkeypatch.setattr(os, "link", refusing)
+    dest.get(new := edited(OLD, EDITS["two far apart"]))
+    assert (described(dest.place), inodes(dest.place)["b"]) == (new | {"b/mine": "m"}, before)
+    assert [one.name for one in dest.place.parent.iterdir()] == ["dest"]
+
+
+RENAMES = {
+    "to another directory": {"large": ..., "b/large": LARGE},
+    "into a new directory": {"large": ..., "d/e/large": LARGE},
+    "over another file": {"large": ..., "top": LARGE},
+    "in turn with another": {"large": "t", "top": LARGE},
+    "into a directory of its name": {"large": ..., "large/large": LARGE},
+}
+
+
+@pytest.mark.parametrize("edit", RENAMES.values(), ids=RENAMES)
+@pytest.mark.parametrize("deletes", [False, True], ids=["", "delete"])
+def test_a_renamed_file_needs_no_room(dest, edit, deletes, monkeypatch):
+    age(dest.place)
+    before, new, seen = inodes(dest.place)["large"], edited(OLD, edit), []
+    dest.deletes, (path,) = deletes, [x for x, text in edit.items() if text == LARGE]
+    look_after_each_call(monkeypatch, lambda: seen.append(described(dest.place)))
+    monkeypatch.setattr("peer.fleet.store.copying.free_bytes", lambda _: 100)
+    dest.get(new, **({"free": lambda _: 100} if dest.bring is download else {}))
+    assert (described(dest.place), with_new_date(dest.place)) == (new, changed_by(edit))
+    assert [one for one in seen if one not in (OLD, new)] == []
+    after = statuses(dest.place)[path]
+    assert (after.st_ino, after.st_nlink) == (before, 1)
+
+
+def test_a_file_of_the_user_is_not_taken_for_a_renamed_one(dest):
+    (dest.place / "mine").write_text("same")
+    dest.get(new := OLD | {"new": "same"})
+    assert described(dest.place) == new | {"mine": "same"}
+    assert statuses(dest.place)["mine"].st_nlink == 1
+
+
+def test_a_renamed_file_does_not_open_a_private_one_to_others(dest):
+    (dest.place / "top").chmod(0o600)
+    dest.get(new := edited(OLD, RENAMES["over another file"]))
+    assert (described(dest.place), mode(dest.place / "top")) == (new, 0o600)
 
 
 @pytest.mark.parametrize("include", [["a"], ["a/*"], patterns_of((), ["top"])])
@@ -384,6 +453,24 @@ def test_the_pieces_of_a_file_that_stays_are_served_until_it_changes(tmp_path):
         (dest.place / "top").write_text("private")
         with pytest.raises(Damaged):
             store.read(span, view)
+
+
+@pytest.mark.parametrize("path", ["top", "large"])
+def test_an_edit_that_no_stamp_shows_is_not_served_during_a_download(tmp_path, monkeypatch, path):
+    (dest := Copy(tmp_path, download, follows=True)).get(OLD)
+    with dest.store(edited(OLD, EDITS["one file"])) as store:
+        file = store.manifest.number_of(path)
+        span = next(store.manifest.pieces.spans(store.manifest.pieces.pieces_of(file).first, 1))
+        before = (dest.place / path).stat()
+        with (dest.place / path).open("r+") as edited_file:
+            edited_file.write("!")
+        monkeypatch.setattr(os, "fstat", lambda _: before)
+        assert store.must_be_read(file)
+        with pytest.raises(Damaged):
+            store.read(span, memoryview(bytearray(span.length)))
+        with pytest.raises(Damaged):
+            store.check(file)
+        monkeypatch.undo()
 
 
 def test_two_updates_at_once_leave_one_whole_version(tmp_path, monkeypatch):
@@ -434,13 +521,13 @@ def test_files_that_stay_are_synced_once(dest, monkeypatch):
 def test_read_only_directories_stay_read_only(follows, edit):
     with open_directory() as top, as_user(ANN):
         (dest := Copy(top, download, follows)).get(OLD)
-        record = WrittenVersions(dest.place) if follows else None
-        if record is not None:
-            record.add(published(top / "source", OLD).manifest)
+        (record := WrittenVersions(dest.place)).add(published(top / "source", OLD).manifest)
         for directory in ("a", "b/c", "b", ""):
             (dest.place / directory).chmod(0o555)
         download(
-            published(top / "source", new := edited(OLD, EDITS[edit])), dest.place, written=record
+            published(top / "source", new := edited(OLD, EDITS[edit])),
+            dest.place,
+            owned=Ownership(record, follows=follows),
         )
         assert described(dest.place) == new
         assert {mode(dest.place / directory) for directory in ("a", "b", "")} == {0o555}

@@ -12,7 +12,7 @@ from contextlib import closing, nullcontext, suppress
 from pathlib import Path
 
 import pytest
-from destinations import copy, download, interrupted, version
+from destinations import copy, download, interrupted, subscriber, version
 from store_driver import PIECE, fill, listing, make_tree, store_for
 from waiting import LIMIT_S, wait_until
 
@@ -21,7 +21,6 @@ from peer.files.leftovers import existing_partial, pass_on, remove_leftovers
 from peer.files.partial import BeingFetched, is_held
 from peer.files.scan import scan
 from peer.files.volume import local_volume, volume_at
-from peer.files.written import WrittenVersions
 from peer.fleet.following.shelf import _directory_for
 from tracker_raft.cli.common import error_text
 from tracker_raft.errors import LocalError
@@ -300,11 +299,11 @@ def test_follow_takes_nothing_from_a_directory_that_anybody_may_have_made(
     tmp_path, remote, monkeypatch, caplog
 ):
     monkeypatch.setattr(os, "fchmod", failing(errno.EPERM))
-    written = WrittenVersions(remote / "tree")
-    download(version(tmp_path, "one", "a"), remote / "tree", written=written)
+    owned = subscriber(remote / "tree")
+    download(version(tmp_path, "one", "a"), remote / "tree", owned=owned)
     (remote / ".tree.switch").mkdir()
     (remote / ".tree.switch/planted").touch()
-    download(version(tmp_path, "two", "a"), remote / "tree", written=written)
+    download(version(tmp_path, "two", "a"), remote / "tree", owned=owned)
     assert listing(remote / "tree") == ["a"]
     assert "move them away" in caplog.text
 
