@@ -254,7 +254,9 @@ def test_pure_modules_use_no_clock_socket_task_or_file() -> None:
 
 
 WALL_CLOCK = {
-    "peer/files/written.py": "the age of a follower's record, also after a reboot",
+    "peer/files/written.py": "the age of a file that a kill has left, also after a reboot",
+    "peer/files/leftovers.py": "the age of a probe that a kill has left, also after a reboot",
+    "peer/files/records.py": "the age of the record of a path, also after a reboot",
     "peer/following/kept.py": "the age of a kept version, also after a reboot",
     "peer/transfer/watching/records.py": "the age of the record of a share, also after a reboot",
     "tracker_raft/support/system/process_start.py": "the start of a process, for earlier releases",

@@ -30,8 +30,8 @@ These modules fetch:
 4. :mod:`.delivery` syncs the content with :mod:`.syncing`, and :mod:`.kept_rights` gives it the
    destination's rights.
 5. :mod:`.final_name` moves a first copy to its destination, and :mod:`.keeping` an update. That
-   replaces directories with :mod:`.swapping` and :mod:`.moving_along`, and single files with
-   :mod:`.displacing`. :mod:`.read_gate` pauses uploads during the move.
+   replaces directories with :mod:`.swapping` and :mod:`.moving_along`. Otherwise :mod:`.merging`
+   replaces single files, with :mod:`.displacing`. :mod:`.read_gate` pauses uploads during the move.
 6. :mod:`.live` holds what the fetch of a live version leaves out, and :mod:`.refusals` finds what
    its destination cannot take. :mod:`.unfinished` keeps the pieces of those files, and
    :mod:`.settled` tells the edit of a subscriber's user from the owner's.

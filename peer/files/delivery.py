@@ -26,13 +26,11 @@ from typing import TYPE_CHECKING, BinaryIO, Final
 
 from peer.content.file_filter import split_patterns
 from peer.content.manifest import Kind, Manifest
-from peer.content.paths import is_within
 from peer.files import failpoints
 from peer.files.destination import (
     check_at_the_end,
     exists,
     is_directory,
-    is_no_content,
     is_vacant,
     must_stay,
 )
@@ -163,7 +161,7 @@ class Delivery:
         partial.narrow(live.without_left_out(manifest, partial.selected))
         early = [] if changes is None else changes.removable_early()
         if live.room.deletes_first and early:
-            self._switch().remove_early(early)
+            self._switch().merger.remove_early(early)
             gone = [path for path in early if not os.path.lexists(self._destination / path)]
             if self._owned is not None:
                 self._owned.report(gone, [])
@@ -311,10 +309,8 @@ class Delivery:
             self._source, changes.plan, changes.moved, durable=self._is_synced
         )
         if owned is not None:
-            refused = {} if self._live is None else self._live.refused
-            owned.report([x for x in deleted if not is_within(x.rstrip("/"), refused)], overwritten)
-            own = (path for path in changes.last.own if not is_no_content(path))
-            owned.own_files = [path for path in own if os.path.lexists(final / path)]
+            owned.report(changes.without_refused(deleted), overwritten)
+            owned.own_files = changes.own_files()
 
     def _switch(self) -> Switch:
         with LATE_IMPORT:

@@ -9,7 +9,7 @@ Rules
   replaced itself if the volume cannot make that step cleanly. A subscriber merges instead, because
   programs are reading its destination.
 * The user's entries in a replaced directory move along (:mod:`peer.files.moving_along`).
-* Where no such step is possible, each difference is merged (:mod:`peer.files.keeping`). So is every
+* Where no such step is possible, each difference is merged (:mod:`peer.files.merging`). So is every
   live version, and every version on a volume that moves no directory.
 """
 

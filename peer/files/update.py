@@ -350,6 +350,16 @@ class Update:
         shown = (x for x in paths if not displaced_name(x.rpartition("/")[2]))
         return sorted(f"{path}/" if found.is_directory(path) else path for path in shown)
 
+    def without_refused(self, paths: list[str]) -> list[str]:
+        """Return those of ``paths`` that the delivery of a live version has not given up."""
+        refused = {} if self._live is None else self._live.refused
+        return [path for path in paths if not is_within(path.rstrip("/"), refused)]
+
+    def own_files(self) -> list[str]:
+        """Return the user's entries that are still at their paths after the delivery."""
+        own = (path for path in self.last.own if not is_no_content(path))
+        return [path for path in own if os.path.lexists(self._inventory.place_of(path))]
+
     def overwritten(self) -> list[str]:
         """Return the files that a fetch has written, and whose paths get other bytes."""
         paths = (self._destroyed(self.last) & self._files) - self.last.equal

@@ -48,7 +48,7 @@ def test_get_follow_and_share_say_what_they_delete(own_machine):
     ):
         peer.share(tree, "m")
         add_own_files()
-        assert deleted in stderr_of("get", "m", "-o", copy, "--update")
+        assert deleted in stderr_of("get", "m", "-o", copy, "--update", "--delete")
         add_own_files()
         before = sorted(copy.rglob("*"))
         assert deleted not in stderr_of("follow", "m", "-o", copy, event="already_there")

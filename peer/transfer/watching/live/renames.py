@@ -8,10 +8,11 @@ from __future__ import annotations
 
 from collections.abc import Hashable, Iterable, Iterator, Mapping
 
+from peer.content.manifest import parents_of
 from peer.files.listing import ListedFile
 from peer.files.names import folded
-from peer.transfer.watching.live.published import Batch, Published
-from peer.transfer.watching.settling import Entry
+from peer.transfer.watching.live.published import Batch, Published, above
+from peer.transfer.watching.settling import EMPTY, Entry
 
 
 def old_names(
@@ -19,9 +20,9 @@ def old_names(
 ) -> dict[str, str]:
     """Return those of the ``changed`` paths that have gone, and whose entries are ``ready`` under
     another path, each with that path. A new entry stands for one old one at most."""
-    gone = [x for x in changed if x not in present and x not in ready and x in published.entries]
+    gone = {x for x in changed if x not in present and x not in ready and x in published.entries}
     by_mark: dict[Hashable, list[str]] = {}
-    for path in gone if ready else ():
+    for path in sorted(gone) if ready else ():
         hashed = published.hashed(path)
         for mark in _marks(path, published.entries[path], hashed.hashes if hashed else b""):
             by_mark.setdefault(mark, []).append(path)
@@ -35,7 +36,14 @@ def old_names(
                 if olds:
                     found[olds.pop()] = path
                     break
+    staying = parents_of(path for path in gone if path not in found and _is_file(published, path))
+    for old, new in [*found.items()]:  # a renamed directory goes with the last of its files
+        found |= {x: new for x in above(old) if x in gone and x not in staying and x not in found}
     return found
+
+
+def _is_file(published: Published, path: str) -> bool:
+    return published.entries[path] is not EMPTY
 
 
 def _marks(path: str, entry: Entry, hashes: bytes) -> Iterator[Hashable]:

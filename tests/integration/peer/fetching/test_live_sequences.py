@@ -4,33 +4,24 @@ The colleague saves, renames and deletes between two deliveries, and between any
 At such a step the follower may also be killed, or find its disk full.
 """
 
-import errno
 import itertools
 import os
 import random
 import shutil
-from collections import Counter, defaultdict
+from collections import defaultdict
 
 import pytest
 from edited_trees import LARGE, described
+from faulty_steps import FaultySteps, Killed
 from further_cases import extended
 from live_folders import lab_in
 
-from peer.files import keeping
+from peer.files import merging
 from peer.files.leftovers import remove_leftovers
-from peer.files.partial import Partial
 from tracker_raft.errors import LocalError
-from tracker_raft.support.system import syscalls
 
 PATHS = ["a", "b", "c", "d", "d/e", "d/f", "d/g/h", "i/j"]
 ROUNDS = 25
-WRITES = [(syscalls, "rename_with_flags")] + [
-    (os, name) for name in ("rename", "replace", "unlink", "rmdir", "mkdir")
-]
-
-
-class Killed(OSError):
-    """From the kill on, no step of the follower has any effect."""
 
 
 class Week:
@@ -44,32 +35,8 @@ class Week:
         self.edits = {}
         """The edits that must be at their paths, because the owner has not changed those."""
         self.settled = set()
-        self.fault, self.steps_left, self.is_dead, self.met = None, 0, False, Counter()
-        for module, name in WRITES:
-            monkeypatch.setattr(module, name, self.guarded(getattr(module, name)))
-        self.locked, lock = [], Partial.lock
-        monkeypatch.setattr(Partial, "lock", lambda one: (self.locked.append(one), lock(one)))
-
-    def guarded(self, write):
-        def step(*arguments, **named):
-            if self.is_dead:
-                raise Killed
-            if self.fault is not None:
-                self.steps_left -= 1
-                if self.steps_left < 0:
-                    fault, self.fault = self.fault, None
-                    self.met[fault.__name__] += 1
-                    fault()
-            return write(*arguments, **named)
-
-        return step
-
-    def kill(self):
-        self.is_dead = True
-        raise Killed
-
-    def fill_disk(self):
-        raise OSError(errno.ENOSPC, "No space left on device")
+        self.steps = FaultySteps(monkeypatch)
+        self.met = self.steps.met
 
     def race(self):
         self.settled.clear()
@@ -117,16 +84,14 @@ class Week:
             self.edits[path] = text
 
     def follow(self, fault=None):
-        self.fault, self.steps_left, before = fault, self.chance.randrange(16), +self.met
+        self.steps.arm(fault, self.chance.randrange(16))
+        before = +self.met
         try:
             fetched = self.lab.follow()
         except (Killed, LocalError):
-            assert fault in (self.kill, self.fill_disk)
+            assert fault in (self.steps.kill, self.steps.fill_disk)
             fetched = None
-        has_ended, self.fault, self.is_dead = fetched is None or self.is_dead, None, False
-        if has_ended:
-            while self.locked:  # the kernel does that for a process that ends
-                self.locked.pop().unlock()
+        if self.steps.end() or fetched is None:
             self.lab.bob.close()
             self.lab.bob = self.lab.peer()
         elif +self.met == before:
@@ -167,7 +132,8 @@ class Week:
                 self.colleague_acts()
             withheld = [x for x in sorted(self.entries) if x != "anchor" and chance.random() < 0.15]
             self.lab.publish(self.entries, withheld=withheld)
-            self.follow(chance.choice([None, self.kill, self.fill_disk, self.race, self.race]))
+            faults = [None, self.steps.kill, self.steps.fill_disk, self.race, self.race]
+            self.follow(chance.choice(faults))
             self.check_safety()
             if chance.random() < 0.25:
                 self.check_rest()
@@ -179,7 +145,7 @@ class Week:
 @pytest.mark.parametrize("seed", [0, 1, *extended(*range(2, 20), 43, 68)])
 def test_no_saved_file_is_lost_and_the_copies_become_equal(tmp_path, monkeypatch, seed, exchanges):
     monkeypatch.setenv("P2P_HASH_CACHE", str(tmp_path / "cache") if seed % 2 else "off")
-    monkeypatch.setattr(keeping, "exchanges_names", lambda _: exchanges)
+    monkeypatch.setattr(merging, "exchanges_names", lambda _: exchanges)
     with lab_in(tmp_path) as lab:
         (week := Week(lab, seed, monkeypatch)).live()
     assert len(+week.met) >= 3, "the sequence has met several kinds of fault"

@@ -13,7 +13,7 @@ from waiting import LIMIT_S
 
 from peer import NoSource
 from peer.fetching import live_versions
-from peer.files import keeping
+from peer.files import merging
 from peer.files.destination import partials_at
 from peer.files.records import record_directory
 from tracker_raft.errors import LocalError
@@ -318,7 +318,7 @@ def test_a_save_just_before_the_rename_is_not_lost(lab, monkeypatch, is_live, sa
 
 
 def test_a_volume_that_exchanges_no_names_takes_a_live_version(lab, monkeypatch):
-    monkeypatch.setattr(keeping, "exchanges_names", lambda _: False)
+    monkeypatch.setattr(merging, "exchanges_names", lambda _: False)
     lab.publish(WORK)
     lab.follow()
     (lab.copy / "config").write_text("bob")

@@ -1,5 +1,7 @@
 """A follower of a live share serves its unedited files, so they outlast their owner."""
 
+import errno
+import os
 import socket
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -14,7 +16,8 @@ from waiting import wait_until
 
 import peer
 from peer.cli.follow import follow as command
-from peer.following import follow
+from peer.files.partial import Partial
+from peer.following import follow, looks
 from peer.following.offer import Offer
 from peer.following.options import FollowOptions
 from peer.following.replaced import ReplacedInPlace
@@ -155,7 +158,7 @@ def test_a_failed_delivery_leaves_nothing_served(share, bob, copy, monkeypatch):
         raise LocalError("the disk is full")
 
     share()
-    monkeypatch.setattr("peer.files.keeping.give_name", fail)
+    monkeypatch.setattr("peer.files.merging.give_name", fail)
     with pytest.raises(LocalError, match="is full"), followed(bob, copy, seed=True):
         pass
     assert not bob.fetcher.sources.service.contents
@@ -260,3 +263,44 @@ def test_another_fetch_of_the_version_brings_a_file_back_and_ends_nothing(
         destination.fetch(request)
         wait_listed(bob, content, complete=True)
         assert (described(copy), left) == (FILES, [])
+
+
+@pytest.mark.parametrize("is_listed", [True, False], ids=["", "removed"])
+def test_a_restart_serves_its_version_while_the_newest_reaches_nobody(
+    share, publisher, bob, copy, is_listed
+):
+    first = share().record
+    with followed(bob, copy):
+        pass
+    share(FILES | {"top": "T"}).close()
+    if not is_listed:
+        publisher.host.client.remove(first)
+    cancel, waits = threading.Event(), threading.Event()
+    options = {"serve_live": True, "cancel": cancel, "progress": lambda _: waits.set()}
+    with peer.Peer() as again, ThreadPoolExecutor() as pool:
+        work = pool.submit(list, follow("m", copy, peer=again, client=again.client, **options))
+        try:
+            wait_until(waits.is_set, "it waits for the newest version")
+            if is_listed:
+                assert described(peer.fetch(first, copy.with_name("third")).path) == FILES
+            else:
+                assert first.content not in again.fetcher.sources.service.contents
+        finally:
+            cancel.set()
+            work.result()
+
+
+def test_a_live_copy_outlasts_a_disk_without_any_room(share, bob, copy, monkeypatch):
+    share()
+    lock, failures = Partial.lock, [OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))] * 6
+
+    def full(partial):
+        if failures:
+            raise failures.pop()
+        lock(partial)
+
+    monkeypatch.setattr(Partial, "lock", full)
+    monkeypatch.setattr(looks, "RETRY_S", 0.01)
+    with followed(bob, copy):
+        wait_until(lambda: described(copy) == FILES, "all files have arrived")
+    assert not failures

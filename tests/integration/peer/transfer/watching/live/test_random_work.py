@@ -94,8 +94,18 @@ class Work:
             assert file.hashes in fitting, f"{file.path} is a mixture"
         for path in paths_of(self.before) - paths_of(manifest) if self.before else ():
             gone_s = self.live.now_s - self.there_s[path]
-            assert gone_s > 0 if not self.wait_s else gone_s >= self.wait_s, f"{path} looks deleted"
+            is_due = gone_s > 0 if not self.wait_s else gone_s >= self.wait_s
+            assert is_due or self.is_renamed(path, manifest), f"{path} looks deleted"
         self.before = manifest
+
+    def is_renamed(self, path, manifest):
+        """Whether ``path`` is gone, and all the bytes that it held are in ``manifest``."""
+        old = {one.hashes for one in self.before.files if f"{one.path}/".startswith(f"{path}/")}
+        is_new = paths_of(manifest) - paths_of(self.before) or {*manifest.files} - {
+            *self.before.files
+        }
+        is_kept = old <= {one.hashes for one in manifest.files}
+        return is_new and is_kept and not os.path.lexists(self.top / path)
 
     # -- the people -------------------------------------------------------------------------------
 

@@ -126,8 +126,29 @@ def test_a_file_and_a_directory_change_places_only_after_the_wait(live, docs):
 def test_a_renamed_directory_is_not_read_again(live, docs):
     live.start()
     (docs / "sub").rename(docs / "moved")
-    assert {*live.run(2).sizes} == {"note", "sub/report", "moved/report"}
-    assert equals_folder(live.run(8)) and live.read_bytes == 0
+    assert equals_folder(live.run(2)) and live.read_bytes == 0
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "is_edited"),
+    [("note", "other", False), ("note", "NOTE", True), ("sub", "Sub", False), ("sub", "x", False)],
+)
+def test_a_rename_is_one_change(live, docs, old, new, is_edited):
+    (docs / "sub/empty").mkdir()
+    (docs / "sub/nothing").touch()
+    (docs / "sub/to").symlink_to("report")
+    live.start()
+    (docs / old).rename(docs / new)
+    if is_edited:
+        append(docs / new)
+    assert equals_folder(live.run(3)) and len(live.versions) == 2
+
+
+def test_a_new_file_does_not_hasten_the_deletion_of_another(live, docs):
+    live.start()
+    (docs / "note").unlink()
+    (docs / "new").write_text("other bytes, and perhaps the same inode")
+    assert {"note", "new"} <= {*live.run(3).sizes}
 
 
 def test_the_old_name_of_a_log_waits_for_the_new_one(live, docs):
