@@ -40,15 +40,16 @@ from tracker_raft.support.system.stopping import stopped_by_signals
     Fetch NAME, then each new version as soon as it is published, until Ctrl-C. NAME@TAG follows
     the tag.
 
-    Each version replaces PATH in one step, so readers find one whole version. The files change one
-    by one instead on network volumes, and if PATH has files of your own. Those stay. If a version
-    needs the path of such a file, the file is renamed with the suffix .kept.
+    Each version replaces PATH in one step, so readers find one whole version, except on some
+    network volumes. A shell inside PATH may have to enter it again. Your own files there stay. If a
+    version needs the path of such a file, the file is renamed with the suffix .kept. The copy of
+    another name is replaced only if -o names that very path.
 
     You can work in a folder from 'share --live'. Its files are replaced one by one, and a file that
-    nobody serves holds up no other. Your edit of a file stays until the owner changes that file,
-    and is then renamed with the suffix .kept. A file that you delete returns. The command also
-    serves the unedited files, so others can fetch them while the owner is away. It never sends your
-    edits or your own files.
+    nobody serves, or that your disk cannot take, holds up no other. Your edit of a file stays until
+    the owner changes that file, and is then renamed with the suffix .kept. A file that you delete
+    returns. The command also serves the unedited files, so others can fetch them while the owner is
+    away. It never sends your edits or your own files.
 
     If NAME is not published yet, the command waits. Failed fetches are reported
     and retried. A removed NAME leaves PATH as it is. The command outlasts outages. It

@@ -31,7 +31,7 @@ class LiveChanges:
         changed = {path for path, _ in new.items() - old.items()}.union(before.missing)
         parts = (
             ("changed", changed.intersection(new).difference(fetched.missing)),
-            ("deleted", old.keys() - new.keys() - {*fetched.own_files, *fetched.missing}),
+            ("deleted", fetched.deleted),
             ("waiting for", fetched.missing),
             ("keeping your edit of", {*fetched.edited} - {*before.edited}),
             ("leaving your own", {*fetched.own_files} - {*before.own_files}),

@@ -11,6 +11,7 @@ Rules
 
 from __future__ import annotations
 
+import logging
 import os
 import shlex
 from contextlib import suppress
@@ -40,6 +41,8 @@ FRAME_BYTES_MAX: Final = 128
 ASK_S: Final = 2.0
 RECORDED_MANIFEST_BYTES: Final = 8 * 1024
 """A first copy with a smaller manifest is not recorded for later updates, unless it is large."""
+
+_log = logging.getLogger(__name__)
 
 
 class Destinations:
@@ -138,6 +141,16 @@ class Destinations:
         written = self.written(place, name) if request.follows else WrittenVersions(place, name)
         if request.options.update:
             written.load()
+        is_nested = request.dest is not None and needs_name(request) and not os.path.lexists(place)
+        if is_nested and request.options.update and name:
+            (above := WrittenVersions(place.parent, name)).load()
+            if above.manifests and above.is_same_folder:
+                _log.warning(
+                    "%s is a copy of %s, but its final '/' asks for a new folder inside it. To "
+                    "update that copy, leave the '/' out",
+                    place.parent,
+                    name,
+                )
         return Ownership(
             written, follows=request.follows, deletes=request.delete, is_named=names_path(request)
         )

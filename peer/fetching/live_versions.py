@@ -24,6 +24,7 @@ WAIT_PART: Final = 1 / 2
 """A single fetch waits for this part of its time-out or deadline for the next version, before it
 does without the files that nobody serves. A follower tries again instead."""
 NAMED_MAX: Final = 10
+CAUSES_MAX: Final = 10
 EARLIER_MAX: Final = 10
 """How many earlier versions an error looks at."""
 ASK_S: Final = 1.0
@@ -54,13 +55,17 @@ def incomplete(fetched: Fetched, remedy: str = "") -> NoSource | LocalError:
     refused, by_cause = dict(fetched.refused), dict[str, list[str]]()
     for path in sorted(topmost({*refused})):
         by_cause.setdefault(refused[path], []).append(path)
-    said = [_with_cause(paths, cause) for cause, paths in by_cause.items()]
+    said = [_with_cause(paths, cause) for cause, paths in [*by_cause.items()][:CAUSES_MAX]]
+    if more := sum(map(len, [*by_cause.values()][CAUSES_MAX:])):
+        said.append(f"{more} more cannot be written")
     if unserved := [path for path in fetched.missing if not is_within(path, refused)]:
         named = first_few([*map(repr, unserved)], NAMED_MAX)
         said.append(f"no peer has {named}; the owner is still writing, or has left")
     text = f"{'; '.join(said)}. All other files are in {fetched.path}{remedy}"
+    if any(cause.startswith(NO_ROOM) for cause in by_cause):
+        return NoSpace(f"{text}. Free some space: a new file needs room beside its older state")
     if refused:
-        return (NoSpace if any(x.startswith(NO_ROOM) for x in by_cause) else LocalError)(text)
+        return LocalError(f"{text}. Until the cause is mended, 'get --exclude' leaves an entry out")
     error = NoSource(text)
     error.missing = fetched.missing
     return error

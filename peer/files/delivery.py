@@ -161,7 +161,7 @@ class Delivery:
         partial.narrow(live.without_left_out(manifest, partial.selected))
         early = [] if changes is None else changes.removable_early()
         if live.room.deletes_first and early:
-            self._switch().merger.remove_early(early)
+            self._switch().merger.remove(early)
             gone = [path for path in early if not os.path.lexists(self._destination / path)]
             if self._owned is not None:
                 self._owned.report(gone, [])
@@ -271,19 +271,21 @@ class Delivery:
         owned, changes, live = self._owned, self.changes, self._live
         selects = Selection(*split_patterns(self._include)).takes if self._include else None
         unwritten: set[str] = set()
-        if not self._update:
-            by_file = self._by_file or (live is not None and is_directory(self._destination))
-            give_name(self._source, self._destination, by_file=by_file)
         if owned is not None:
             owned.written.syncs = self._is_synced
-            if not self._replaces():
+            if is_free := not exists(self._destination) or is_vacant(self._destination):
                 owned.written.forget()
             elif changes is not None:
                 unwritten = owned.unwritten_among(changes.already_right(), self.inventory)
-            if self._update:
-                owned.begin_update(self._manifest, selects, unwritten, is_live=live is not None)
+            if is_free or self._update:
+                owned.begin(self._manifest, selects, unwritten, is_live=live is not None)
+            if self._update and not is_free:
+                owned.written.require_room()
         if self._update:
             self._move_update()
+        else:
+            by_file = self._by_file or (live is not None and is_directory(self._destination))
+            give_name(self._source, self._destination, by_file=by_file)
         self._has_moved = True
         if owned is not None:
             missing, edited = (None, set()) if live is None else (live.missing, live.edited)

@@ -13,8 +13,10 @@ Rules
 from __future__ import annotations
 
 import errno
+import filecmp
 import itertools
 import logging
+import stat
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
@@ -136,12 +138,23 @@ class Displacer:
         for number in itertools.count(1):
             name = f"{shortened(target.name)}.kept{f'-{number}' if number > 1 else ''}"
             aside = target.with_name(name)
-            if not exists(aside) and not (path and self._is_needed(above + name)):
+            is_repeated = _have_same_bytes(source, aside)
+            if (is_repeated or not exists(aside)) and not (path and self._is_needed(above + name)):
                 break
-        give_name(source, aside)
+        if is_repeated:  # a program that writes the file again after each update makes no pile
+            source.replace(aside)
+        else:
+            give_name(source, aside)
         self._on_aside(above + name)
         _log.warning(
             "%s",
-            f"somebody has made or edited {str(target)!r}, and the version needs its path; it is "
-            f"now {str(aside)!r}",
+            f"the version needs the path of your {str(target)!r}, which is now {str(aside)!r}",
         )
+
+
+def _have_same_bytes(one: Path, other: Path) -> bool:
+    with suppress(OSError):
+        if all(stat.S_ISREG(place.lstat().st_mode) for place in (one, other)):
+            filecmp.clear_cache()  # it trusts time stamps
+            return not one.samefile(other) and filecmp.cmp(one, other, shallow=False)
+    return False

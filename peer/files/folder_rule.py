@@ -15,6 +15,7 @@ A record counts for nothing once none of its files is left.
 
 from __future__ import annotations
 
+import logging
 import os
 import shlex
 from collections.abc import Callable, Iterable, Sequence
@@ -35,11 +36,14 @@ from peer.files.records import was_shared
 from peer.files.selection import Selection
 from peer.files.survey import Survey
 from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.support.output.last_resort import always_heard
 from tracker_raft.support.output.units import first_few
 
 MANIFESTS_MAX: Final = 5
 """An update with patterns reads the file lists of at most this many other versions."""
 ELSEWHERE: Final = "Choose another destination with -o (dest)"
+
+_log = always_heard(logging.getLogger(__name__))
 
 
 class Versions(Protocol):
@@ -94,6 +98,15 @@ class FolderRule:
             return True
         if not self._owned.follows:
             self._refuse_differing_files()
+        elif here := self._matching() - {""}:
+            _log.warning(
+                "%s is not a recorded copy of %s, so all that is there counts as yours: %s. Each "
+                "such file stays, or is set aside once a version needs its path. For a clean copy, "
+                "follow into a new folder",
+                self._top,
+                written.name,
+                _named(here, ""),
+            )
         if not (written.is_same_folder or any(map(self._has_any, others.values()))):
             written.forget()
         return True
@@ -207,10 +220,13 @@ class FolderRule:
         harms = [f"{verb} {_named(paths, self._top.name)}" for verb, paths in lost.items() if paths]
         if harms:
             name = self._written.name or "this version"
+            what = f"is not a copy of {name} that you have fetched to this path"
+            if was_shared(self._top):
+                what = "is a folder from which you have shared"
             inside = shlex.quote(f"{self._top}/")
             below = f", such as -o {inside} for a new folder inside it"
             raise Occupied(
-                f"{self._top} is not a copy of {name}, and has other files; nothing was changed. "
+                f"{self._top} {what}, and has other files; nothing was changed. "
                 f"{ELSEWHERE}{below * (self._owned.is_named and self._top.is_dir())}. Or add "
                 f"--delete (delete=True), which would {' and '.join(harms)}"
             )
@@ -234,4 +250,6 @@ class FolderRule:
 
 
 def _named(paths: set[str], top: str) -> str:
-    return f"{files(len(paths))} ({first_few(sorted(path or top for path in paths))})"
+    """The user knows the visible files near the top best."""
+    ordered = sorted(paths, key=lambda path: (path[:1] == ".", path.count("/"), path))
+    return f"{files(len(paths))} ({first_few([path or top for path in ordered])})"

@@ -13,6 +13,7 @@ Rules
 from __future__ import annotations
 
 from contextlib import nullcontext, suppress
+from itertools import filterfalse
 from pathlib import Path
 
 from peer.content.manifest import Manifest
@@ -82,7 +83,10 @@ class Switch:
         merger.recover_file()
         if plan.merges or not exists(top) or (self._owned is not None and has_spare(top)):
             merger.bin = part if is_directory(part) and is_directory(top) else None
-            merger.merge(part, "")
+            going = [] if plan.scope is None else [*filterfalse(merger.is_needed, plan.steps)]
+            unvisited = [path for path in going if not is_directory((part / path).parent)]
+            merger.merge(part, "")  # it visits only the directories that the partial has
+            merger.remove(unvisited)
             self._sync(durable)
         elif self._owned is None:
             self._make_steps(part, plan.steps, [])
@@ -132,9 +136,12 @@ class Switch:
 
     def _swap(self, holder: Path, path: str) -> bool:
         """A subscriber must go on, so it also merges where it may not rename a directory."""
-        with suppress(PermissionError) if self._owned and self._owned.follows else nullcontext():
+        try:
             return swap(holder, self._top, path)
-        return False
+        except PermissionError:
+            if self._owned is None or not self._owned.follows:
+                raise
+            return False
 
     def _sync(self, durable: bool) -> None:
         if durable:

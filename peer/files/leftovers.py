@@ -108,8 +108,8 @@ def leave_replaced(old: Path, destination: Path) -> None:
     with suppress(OSError):  # the next fetch needs its present name
         old = old.rename(name_for_replaced(destination))
     _log.warning(
-        "the replaced version, %s, cannot be removed; a program may have its files open. Later "
-        "fetches try again, or you can delete it",
+        "the replaced version, %s, cannot be removed; a program may have its files open, or they "
+        "belong to another user. Later fetches try again, or their owner can delete it",
         old,
     )
 

@@ -14,6 +14,7 @@ from peer.content.file_filter import FileSelection
 from peer.content.manifest import Manifest, parents_of
 from peer.content.paths import is_within, paths_of
 from peer.content.ranges import Ranges
+from tracker_raft.support.output.units import size
 
 SURE_S: Final = 0.5
 """A fetch leaves files out only after it has had no source for this long without a break."""
@@ -56,7 +57,8 @@ class Room:
             for path in smallest_first[:-1]:
                 left -= self._sizes[path] + BLOCK_BYTES
                 fitting += left >= 0
-        self.crowded_out |= dict.fromkeys(smallest_first[fitting:], f"{NO_ROOM} ({cause})")
+        for path in smallest_first[fitting:]:
+            self.crowded_out[path] = f"{NO_ROOM} for its {size(self._sizes[path])} ({cause})"
         self._sizes = {}
         return bool(smallest_first)
 
@@ -114,8 +116,8 @@ class Live:
         for run in map(manifest.pieces.pieces_of, files):
             pieces.add(run.first, run.end)
         links = [link for link in selected.links if link.path not in paths]
-        size = sum(manifest.files[number].size for number in files)
+        total = sum(manifest.files[number].size for number in files)
         left = paths.intersection(manifest.files[number].path for number in selected.files)
         above = parents_of(left | paths.intersection(link.path for link in selected.links))
         directories = sorted(above.union(selected.directories) - self.missing)
-        return FileSelection(files, directories, links, pieces, size, False)
+        return FileSelection(files, directories, links, pieces, total, False)

@@ -73,11 +73,16 @@ class Merger:
         if self._new.kind is Kind.FILE and self._owned is not None:
             self.files.recover(self._top, "")
 
-    def remove_early(self, paths: Iterable[str]) -> None:
-        """Remove files that the version lacks, to make room for the others."""
+    def remove(self, paths: Iterable[str]) -> None:
+        """Remove some of the entries that the version lacks."""
         for path in paths:
             place = self._top / path
-            with self._alone(path), suppress(FileNotFoundError), writable(place.parent):
+            with (
+                self._alone(path),
+                suppress(FileNotFoundError, NotADirectoryError),
+                writable(place.parent),
+            ):
+                self.changed.add(place.parent)
                 self.prune(place, path)
 
     def merge(self, source: Path, path: str) -> None:

@@ -58,6 +58,8 @@ class MovingAlong:
                     continue
                 if status.st_dev != device:
                     raise OSError(errno.EXDEV, os.strerror(errno.EXDEV), source)
+                if partial.volume.owner not in (0, status.st_uid):  # it could not return
+                    raise OSError(errno.EPERM, os.strerror(errno.EPERM), source)
                 partial.make_directory(path)
                 pending += (f"{path}/{name}" for name in os.listdir(source))
 

@@ -108,10 +108,10 @@ class Ownership:
         written.notes = written.notes._replace(unwritten=frozenset(unwritten), links=links)
         written.keep_only(manifest)
 
-    def begin_update(
+    def begin(
         self, manifest: Manifest, selects: Selects | None, unwritten: set[str], *, is_live: bool
     ) -> None:
-        """Record what an update may write, before its first file moves."""
+        """Record what a delivery may write, before its first file moves."""
         written = self.written
         if is_live or selects is not None:
             written.pin()
@@ -144,9 +144,8 @@ class Ownership:
             links={x: one for x, one in notes.links.items() if not is_replaced(x)} | {**links},
         )
         if selects is not None:
-            written.pin()
             if (part := part_of(manifest, is_replaced)) is not None:
-                written.keep_part(part, is_replaced)
+                written.keep_part(part, is_replaced, missing or ())
         elif missing is not None:
             written.settle(manifest, missing)
         else:

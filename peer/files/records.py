@@ -14,8 +14,9 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from peer.files.names import folded
 from peer.files.removal import remove
-from tracker_raft.support.system import locks
+from tracker_raft.support.system import locks, syscalls
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system.user_dirs import user_state
 
@@ -53,27 +54,47 @@ def note_destination(destination: Path) -> None:
 def note_shared(path: str | os.PathLike[str]) -> None:
     """Mark a path from which this user shares or pushes. It raises nothing."""
     real = Path(os.path.realpath(path))
-    if (mark := _place("shared", real)) is None or not os.path.lexists(real):
+    if not (marks := _marks_of(real)) or not os.path.lexists(real):
         return
     try:
-        mark.parent.parent.mkdir(0o700, parents=True, exist_ok=True)
-        mark.parent.mkdir(0o700, exist_ok=True)
-        with suppress(FileExistsError):
-            mark.symlink_to(real)
-        os.utime(mark, follow_symlinks=False)
-        _sweep(mark.parent, "", MARK_KEPT_S, MISSING_MARKS_MAX, remove)
+        marks[0].parent.parent.mkdir(0o700, parents=True, exist_ok=True)
+        marks[0].parent.mkdir(0o700, exist_ok=True)
+        for mark in marks:
+            with suppress(FileExistsError):
+                mark.symlink_to(real)
+            os.utime(mark, follow_symlinks=False)
+        _sweep(marks[0].parent, "", MARK_KEPT_S, MISSING_MARKS_MAX, remove)
     except OSError as error:
         _log.info("cannot record that %s is shared: %s", real, error)
 
 
 def was_shared(path: Path) -> bool:
-    """Return whether this user has shared or pushed from ``path``."""
-    mark = _place("shared", Path(os.path.realpath(path)))
-    return mark is not None and os.path.lexists(mark)
+    """Return whether this user has shared or pushed from ``path``. A file counts with the
+    directories above it, since each file of those may have had a name of its own."""
+    real = Path(os.path.realpath(path))
+    places = (real, *real.parents) if os.path.isfile(real) else (real,)  # noqa: PTH113 never raises
+    return any(os.path.lexists(mark) for place in places for mark in _marks_of(place))
 
 
-def _place(kind: str, real: Path) -> Path | None:
-    state, key = user_state(), hashlib.sha256(os.fsencode(real)).hexdigest()[:32]
+def identity_of(place: Path) -> tuple[int, ...]:
+    """Return the inode and the birth time of a directory, or nothing. A new one often gets the
+    inode of a removed one. The time is 0 where the system does not tell it."""
+    with suppress(OSError):
+        if place.is_dir():
+            return place.stat().st_ino, syscalls.birth_time_ns(place) or 0
+    return ()
+
+
+def _marks_of(real: Path) -> list[Path]:
+    """One mark fits each spelling of the path, and another fits the directory after a move."""
+    keys = [folded(str(real))]
+    if (identity := identity_of(real)) and identity[1]:
+        keys.append(str(identity))
+    return [mark for key in keys if (mark := _place("shared", key)) is not None]
+
+
+def _place(kind: str, of: str | Path) -> Path | None:
+    state, key = user_state(), hashlib.sha256(os.fsencode(of)).hexdigest()[:32]
     return None if state is None else state / kind / key
 
 

@@ -137,15 +137,16 @@ class Spare:
         except PermissionError:
             _log.warning("this user cannot remove the old files in %s; ask their owner", self.path)
 
-    def _clear(self, path: str) -> bool:
-        """Clear one entry as far as possible, and return whether nothing of the user's is left."""
+    def _clear(self, path: str, *, has_parent: bool = True) -> bool:
+        """Clear one entry as far as possible, and return whether nothing of the user's is left.
+        ``has_parent`` says that the destination has the directory above it, and no symlink."""
         place = f"{self.path}/{path}" if path else str(self.path)
         try:
             status = os.lstat(place)
         except FileNotFoundError:
             return True
         if stat.S_ISDIR(status.st_mode):
-            return self._clear_directory(path)
+            return self._clear_directory(path, has_parent and is_directory(self._top / path))
         if not self._may_go(path, status):
             return False
         with suppress(OSError):
@@ -165,8 +166,8 @@ class Spare:
         """Whether this is the double of a file that its user has replaced or removed since."""
         return self._moved.has_restored(path) and self._moved.is_double(path, status)
 
-    def _clear_directory(self, path: str) -> bool:
-        place, is_there = self.path / path, is_directory(self._top / path)
+    def _clear_directory(self, path: str, is_there: bool) -> bool:
+        place = self.path / path
         if path and not is_there and (is_partial(place.name) or not self._is_known(path)):
             return False
         is_harmless, seen = True, set[str]()
@@ -174,7 +175,7 @@ class Spare:
             while names := set(os.listdir(place)) - seen:  # a program may still be saving there
                 seen |= names
                 for inner in (f"{path}/{name}" if path else name for name in sorted(names)):
-                    if self._clear(inner):
+                    if self._clear(inner, has_parent=is_there):
                         continue
                     if is_there and self._brings_back:
                         self._bring_back(inner)

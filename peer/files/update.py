@@ -288,7 +288,7 @@ class Update:
         entries = (replace(self._entry(path), path=old) for old, path in sources.items())
         terms = found.files, self._manifest.piece_bytes, on_piece
         intact = self._inventory.equal(entries, *terms, surely=True, by_mode=False)
-        if changed := sources.keys() - (intact & self.last.differences.paths):
+        if changed := sources.keys() - (intact & (self.last.differences.paths | self._left_out())):
             raise self._upset(min(changed))
         for old, path in sorted(sources.items()):
             self._link(path, old)

@@ -1,7 +1,7 @@
 """Records which files the fetches of each name have written to a destination.
 
 The record is a directory in the user's state (:mod:`peer.files.records`), so the destination holds
-nothing extra. An update records its version before the first file moves. A lost record loses no
+nothing extra. A fetch records its version before the first file moves. A lost record loses no
 file: what is not recognised counts as the user's.
 
 * ``CONTENT.KEY.manifest`` lists entries that a fetch may have left. ``KEY`` is a hash of the name.
@@ -24,12 +24,13 @@ from typing import Final, NamedTuple, Self
 
 import msgpack
 
-from peer.content.manifest import Kind, Manifest, decode
+from peer.content.manifest import Manifest, decode
 from peer.content.paths import entry_at, is_listed, is_within, part_of, with_entries
-from peer.files.records import IN_USE, note_destination, record_directory
+from peer.files.records import IN_USE, identity_of, note_destination, record_directory
 from peer.files.settled import Settled
+from peer.files.volume import NO_ROOM
 from tracker_raft.errors import P2PError
-from tracker_raft.support.system import forks, locks, syscalls
+from tracker_raft.support.system import forks, locks
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system.own_files import write_whole
 
@@ -82,6 +83,8 @@ class WrittenVersions:
         self._settled: Settled | None = None
         self._saved_settled: Settled | None = None
         self._is_claimed = self._is_noted = False
+        self._full: int | None = None
+        """The error number of the last write, if that had no room."""
         self.syncs = True
         """False for a first copy, whose files are not synced either."""
         self.left_as: tuple[int, int] | None = None
@@ -141,7 +144,7 @@ class WrittenVersions:
     @property
     def is_same_folder(self) -> bool:
         """Whether the destination may still be the directory that the last fetch has left."""
-        return self.notes.folder in ((), _identity(self.destination))
+        return self.notes.folder in ((), identity_of(self.destination))
 
     @property
     def settled(self) -> Settled:
@@ -191,23 +194,40 @@ class WrittenVersions:
         self.manifests.setdefault(manifest.id, manifest)
         self.save()
 
+    def require_room(self) -> None:
+        """Raise :class:`OSError` if the last write has found the destination's own disk full. Files
+        that arrived now would be taken for the user's later."""
+        if self._directory is not None and (error := self._full) is not None:
+            state = next(one for one in self._directory.parents if one.exists())
+            if state.stat().st_dev == self.destination.parent.stat().st_dev:
+                raise OSError(error, os.strerror(error), str(self._directory))
+
     def keep_only(self, manifest: Manifest) -> None:
         """Record that no file of another version is left."""
         self._settled = None
         self._finish({manifest.id: manifest})
 
-    def keep_part(self, part: Manifest, is_replaced: Callable[[str], bool]) -> None:
-        """Record that ``part`` has taken the place of the entries that are ``is_replaced``."""
-        others = (one for one in self.manifests.values() if one.id != part.id)
-        kept: dict[bytes, Manifest] = {}
-        for old in _without(others, is_replaced).values():
-            with suppress(P2PError):  # one manifest for all, unless that is too large
-                if old.kind is Kind.TREE and old.piece_bytes == part.piece_bytes:
-                    (joined := with_entries(part, old)).encode()
-                    part = joined
-                    continue
-            kept[old.id] = old
-        self._finish(kept | {part.id: part})
+    def keep_part(
+        self, part: Manifest, is_replaced: Callable[[str], bool], missing: Collection[str] = ()
+    ) -> None:
+        """Record that ``part`` has taken the place of the entries that are ``is_replaced``. It
+        joins the last delivery's manifest, so that many parts make no long record."""
+        settled, others = (
+            self.settled,
+            {x: one for x, one in self.manifests.items() if x != part.id},
+        )
+        fitting = [
+            x for x in others.values() if (x.kind, x.piece_bytes) == (part.kind, part.piece_bytes)
+        ]
+        base = max(fitting, key=lambda x: (x.id == settled.content, len(x.files)), default=None)
+        is_settled = settled.content in (part.id, base and base.id)
+        if base is not None and (rest := part_of(base, lambda path: not is_replaced(path))):
+            with suppress(P2PError):  # too large
+                (joined := with_entries(part, rest)).encode()
+                part, others = joined, {x: one for x, one in others.items() if one is not base}
+        behind = frozenset(x for x in settled.behind if not is_replaced(x)).union(missing)
+        self._settled = Settled(part.id, behind) if is_settled and self.syncs else Settled()
+        self._finish(_without(others.values(), is_replaced) | {part.id: part})
 
     def settle(self, manifest: Manifest, missing: Collection[str]) -> None:
         """Record that a live version was delivered, except for the entries ``missing``."""
@@ -221,7 +241,7 @@ class WrittenVersions:
         self.manifests |= manifests
         for other in self.manifests.keys() - manifests.keys():
             self.manifests.pop(other, None)
-        self.notes = self.notes._replace(folder=_identity(self.destination))
+        self.notes = self.notes._replace(folder=identity_of(self.destination))
         self.save()
 
     def save(self) -> None:
@@ -233,6 +253,7 @@ class WrittenVersions:
         names = self.notes.names | {self._key: self.name}
         self.notes = self.notes._replace(names={key: names.get(key, "") for key in by_key})
         files = {f"{x.hex()}.{key}.manifest": (key, x) for key in by_key for x in by_key[key]}
+        self._full = None
         try:
             present = {file.name for file in self._files("*")}
             self._save_notes(directory, present)
@@ -245,6 +266,8 @@ class WrittenVersions:
                 del self._stored[file]
             self._clear_up(directory, present)
         except (OSError, P2PError) as error:
+            if isinstance(error, OSError) and error.errno in NO_ROOM:
+                self._full = error.errno
             _log.log(
                 logging.WARNING if self.syncs else logging.INFO,
                 "cannot record what was fetched to %s: %s. Later updates may take those files for "
@@ -314,11 +337,3 @@ def _without(manifests: Iterable[Manifest], goes: Callable[[str], bool]) -> dict
 
 def _key_of(name: str) -> str:
     return hashlib.sha256(name.encode()).hexdigest()[:16]
-
-
-def _identity(place: Path) -> tuple[int, ...]:
-    """A new directory often gets the inode of a removed one, so its birth time counts too."""
-    with suppress(OSError):
-        if place.is_dir():
-            return place.stat().st_ino, syscalls.birth_time_ns(place) or 0
-    return ()

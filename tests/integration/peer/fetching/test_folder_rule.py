@@ -14,6 +14,7 @@ from peer.files.scan import scan
 from peer.files.written import WrittenVersions
 from peer.fleet.store.copying import copy_out
 from tracker_raft.errors import LocalError
+from tracker_raft.support.system import syscalls
 
 ONE = {"config": "1", "large": LARGE, "old/shard": "old", "same": "same", "to": "->same"}
 TWO = {"config": "2", "large": LARGE + "!", "new/shard": "new", "same": "same", "to": "->config"}
@@ -95,7 +96,7 @@ def test_the_owners_folder_is_no_copy(lab, update, looks_first):
         assert not looks_first or update().already_there
     release(lab, TWO)
     if not update.follows:
-        with pytest.raises(Occupied, match="--delete"):
+        with pytest.raises(Occupied, match=r"from which you have shared.*--delete"):
             update()
         assert described(lab.copy) == ONE
         return
@@ -107,9 +108,22 @@ def test_the_owners_folder_is_no_copy(lab, update, looks_first):
     assert {x: one for x, one in found.items() if x != "to.kept"} == THREE | kept
 
 
-def test_a_subscriber_sets_the_owners_single_file_aside(lab):
+def test_the_owners_folder_is_known_after_a_move(lab):
+    published(before := lab.top / "before", ONE)
+    if not syscalls.birth_time_ns(before):
+        pytest.skip("this volume has no birth times")
+    lab.ann.share(before, NAME).close()
+    before.rename(lab.copy)
+    release(lab, TWO)
+    with pytest.raises(Occupied, match="from which you have shared"):
+        lab.update()
+
+
+@pytest.mark.parametrize("is_each", [False, True], ids=["", "with its directory"])
+def test_a_subscriber_sets_the_owners_single_file_aside(lab, is_each):
     lab.copy.write_text("hers")
-    lab.ann.share(lab.copy, NAME).close()
+    (shared,) = lab.ann.share_each(lab.copy.parent) if is_each else [lab.ann.share(lab.copy, NAME)]
+    shared.close()
     (lab.top / "his").write_text("his")
     with lab.ann.share(lab.top / "his", NAME, replace=True):
         lab.follow()
@@ -187,6 +201,52 @@ def test_patterns_leave_the_users_matching_files_in_a_copy(lab):
         "old/mine": "m",
         "same": "edit",
     }
+
+
+@pytest.mark.parametrize("delete", [False, True])
+def test_patterns_delete_in_a_live_directory_that_has_other_files(lab, delete):
+    lab.publish(first := {"a.csv": "a", "feb/old.csv": "old", "feb/readme": "r"})
+    lab.update()
+    lab.publish(second := {x: one for x, one in first.items() if x != "feb/old.csv"})
+    assert lab.update(include="*.csv", delete=delete).deleted == ("feb/old.csv",)
+    assert described(lab.copy) == second
+
+
+def test_patterns_forget_neither_an_older_file_nor_an_edit_of_a_live_copy(lab):
+    lab.publish(files := {"busy": "1", "config": "1", "edited": "1"})
+    lab.follow()
+    write(lab.copy, {"edited": "mine"})
+    lab.publish(files := files | {"busy": "2"}, withheld=["busy"])
+    lab.follow()
+    lab.publish(files := files | {"config": "2"})
+    lab.update(include="config")
+    assert lab.follow().edited == ("edited",)
+    assert described(lab.copy) == files | {"edited": "mine"}
+
+
+def test_the_same_edit_is_kept_only_once(lab):
+    release(lab, ONE)
+    for text in "cache", "cache", "other", "cache":
+        lab.update()
+        write(lab.copy, {"config": text})
+    lab.update()
+    assert described(lab.copy) == ONE | {"config.kept": "cache", "config.kept-2": "other"}
+
+
+def test_own_files_do_not_move_through_a_new_symlink(lab, update):
+    release(lab, {"lib/pkg/a": "a"})
+    update()
+    write(lab.copy, {"lib/pkg/mine": "m"})
+    release(lab, second := {"lib": "->lib2", "lib2/pkg/a": "b"})
+    assert update().set_aside == ("lib.kept",)
+    assert described(lab.copy) == second | {"lib.kept/pkg/mine": "m"}
+
+
+def test_a_final_slash_after_a_copy_gets_a_warning(lab, caplog):
+    release(lab, ONE)
+    lab.update()
+    assert lab.update(f"{lab.copy}/").path == lab.copy / NAME
+    assert "To update that copy, leave the '/' out" in caplog.text
 
 
 def test_a_record_counts_for_nothing_once_its_files_are_gone(lab):
@@ -286,12 +346,13 @@ def test_patterns_are_refused_only_for_matching_files(lab):
     assert described(lab.copy) == own | {"config": "1"}
 
 
-def test_a_subscriber_takes_each_file_of_another_folder_for_the_users(lab):
+def test_a_subscriber_takes_each_file_of_another_folder_for_the_users(lab, caplog):
     write(lab.copy, {"tax": "t", "config": "mine", "same": "same"})
     for entries in TWO, THREE:
         release(lab, entries)
         lab.follow()
     assert described(lab.copy) == THREE | {"tax": "t", "config.kept": "mine", "same.kept": "same"}
+    assert caplog.text.count("counts as yours: 3 files (config, same, tax)") == 1
 
 
 def test_a_directory_does_not_replace_the_users_file(lab):

@@ -209,6 +209,34 @@ def test_a_version_that_is_not_live_deletes_nothing_for_room(lab, monkeypatch):
     assert described(lab.copy) == first
 
 
+def test_nothing_arrives_that_the_full_disk_cannot_record(lab, monkeypatch):
+    def full(*_, **__):
+        raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+
+    monkeypatch.setenv("P2P_STATE_DIR", str(lab.top / "state"))
+    lab.publish(WORK)
+    lab.update()
+    lab.publish(WORK | {"notes": "two"})
+    with monkeypatch.context() as patch, pytest.raises(LocalError, match="No space left"):
+        patch.setattr("peer.files.written.write_whole", full)
+        lab.update()
+    lab.publish(third := WORK | {"notes": "three"})
+    lab.update()
+    assert described(lab.copy) == third
+
+
+def test_a_rotated_log_arrives_although_nobody_serves_its_successor(lab, caplog):
+    lab.publish(first := WORK | large("log"))
+    lab.follow()
+    before = inodes(lab.copy)
+    lab.publish(first | {"log.1": first["log"], "log": "new"}, withheld=["log"])
+    assert lab.follow().missing == ("log",)
+    assert inodes(lab.copy) == before | {"log.1": before["log"]} and not caplog.messages
+    lab.publish(last := first | {"log.1": first["log"], "log": "newer"})
+    lab.follow()
+    assert described(lab.copy) == last
+
+
 def test_an_unknown_limit_takes_few_attempts():
     room, sizes, attempts = Room(), {str(size): size for size in range(10_000)}, 0
     while sum(sizes.values()) > 1_000:

@@ -39,6 +39,7 @@ class Days:
         """Each folder, path and text that a fetch may have written."""
         self.shared = set()
         """The folders whose marks the user's state has."""
+        self.maybe_shared = set()
         self.copy_of = {}
         """The name of each folder that is untouched since a fetch whose record exists."""
         self.backup = None
@@ -103,6 +104,8 @@ class Days:
             self.removes(other)
             self.made[other] = self.made[place] & {*self.held(place).values()}
             place.rename(other)
+            if place in self.shared | self.maybe_shared:  # a mark may move with its directory
+                self.maybe_shared.add(other)
             self.removes(place)
 
     def restores(self, place):
@@ -144,6 +147,7 @@ class Days:
         is_untouched = self.copy_of.get(place) == name or (
             is_listed and before in self.listed(name)
         )
+        is_untouched &= place not in self.maybe_shared
         is_untouched &= not any(place.parent.glob(f".{place.name}.switch*"))
         if is_listed or how == "delete":
             self.made[place] = set()

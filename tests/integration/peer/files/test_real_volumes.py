@@ -180,7 +180,7 @@ def test_follow_knows_its_files_long_after_a_change_of_case(folder, tmp_path, la
     download(version(tmp_path, "end", last), top, owned=owned)
     found = {path.lower(): data for path, data in held(on_disk(top)).items()}
     assert found == {"data": True, "data/notes": b"mine", last.lower(): f"end{last}".encode()}
-    assert "needs its path" not in caplog.text
+    assert "needs the path" not in caplog.text
 
 
 @on("ignores case")

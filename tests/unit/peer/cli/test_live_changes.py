@@ -21,7 +21,7 @@ def test_each_line_names_what_is_new_since_the_last_one():
     second = "a=2 b=1 d=1"
     days = [
         version(1, "a=1 b=1 c=1"),
-        version(2, second, missing=("d",), edited=("b",)),
+        version(2, second, missing=("d",), deleted=("c",), edited=("b",)),
         version(2, second, edited=("b",)),
         version(3, second, edited=("b",)),
         version(4, "a=3", is_live=False),

@@ -51,7 +51,7 @@ def test_a_shared_path_is_known_by_each_spelling_while_it_may_return(tmp_path, m
     (tmp_path / "unplugged").rmdir()
     note_shared(tmp_path / "other")
     assert was_shared(tmp_path / "docs") and was_shared(tmp_path / "unplugged")
-    assert not was_shared(tmp_path)
+    assert was_shared(tmp_path / "DOCS") and not was_shared(tmp_path)
     monkeypatch.setattr(records, "MARK_KEPT_S", -1)
     note_shared(tmp_path / "other")
     assert was_shared(tmp_path / "docs") and not was_shared(tmp_path / "unplugged")

@@ -547,6 +547,19 @@ def test_the_files_of_another_user_are_copied_where_they_cannot_stay():
         assert (described(dest.place), with_new_date(dest.place)) == (new, changed_by(edit))
 
 
+@needs_root
+def test_the_directory_of_another_user_in_a_copy_stays_as_it_is(follows, monkeypatch):
+    with open_directory() as top:
+        monkeypatch.setenv("P2P_STATE_DIR", str(top / "state"))
+        with as_user(ANN):
+            (dest := Copy(top, download, follows)).get(OLD)
+        (dest.place / "mounted").mkdir()
+        with as_user(ANN):
+            dest.get(new := edited(OLD, EDITS["two far apart"]))
+        assert described(dest.place) == new | {"mounted": DIRECTORY}
+        assert (dest.place / "mounted").stat().st_uid == 0
+
+
 def random_tree(dice, old):
     """Make a few random changes, and drop whatever they conflict with."""
     entries = dict(old)
