@@ -140,7 +140,13 @@ def _try_name(place: Path) -> None:
 
 
 def _create(place: Path) -> None:
-    os.close(os.open(place, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600))
+    _close(_open_new(place, 0o600))
+
+
+def _open_new(path: Path, mode: int) -> int:
+    fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, mode)
+    _works(lambda: os.write(fd, b"\0"))  # else rclone creates the file only after its removal
+    return fd
 
 
 def _refusal(call: Callable[[], object]) -> str:
@@ -199,10 +205,8 @@ def shows_executables(directory: Path) -> bool:
 
 @contextmanager
 def _new_file(directory: Path, mode: int = 0o600) -> Iterator[tuple[int, Path]]:
-    path = _probe_in(directory)
-    fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, mode)
+    fd = _open_new(path := _probe_in(directory), mode)
     try:
-        _works(lambda: os.write(fd, b"\0"))  # else rclone creates the file only after its removal
         yield fd, path
     finally:
         _close(fd)  # first, because some volumes cannot remove an open file
