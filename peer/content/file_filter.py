@@ -59,6 +59,14 @@ def split_patterns(patterns: Sequence[str]) -> tuple[list[str], list[str]]:
     )
 
 
+def selector_of(patterns: Sequence[str]) -> Callable[[str], bool]:
+    """Return the test whether ``patterns`` select a path. Raises :class:`BadRequest`."""
+    include, exclude = split_patterns(patterns)
+    is_taken = compile_patterns(include or ["**"]).fullmatch
+    is_left = compile_patterns(exclude).fullmatch
+    return lambda path: bool(is_taken(path)) and not is_left(path)
+
+
 @dataclass(frozen=True, slots=True)
 class FileSelection:
     """The selected part of a content."""
@@ -90,17 +98,12 @@ def select_files(
             raise NothingSelected(
                 "the content is a single file; patterns select files of a directory"
             )
-        include, exclude = split_patterns(patterns)
-        is_taken = compile_patterns(include or ["**"]).fullmatch
-        is_left = compile_patterns(exclude).fullmatch
-
-        def wanted(path: str) -> bool:
-            return bool(is_taken(path)) and not is_left(path)
-
+        wanted = selector_of(patterns)
         files = [i for i, entry in enumerate(manifest.files) if wanted(entry.path)]
         directories = [path for path in directories if wanted(path)]
         links = [link for link in links if wanted(link.path)]
         if not (files or directories or links):
+            include, exclude = split_patterns(patterns)
             without = f" without {_listed(exclude)}" if exclude else ""
             raise NothingSelected(
                 f"nothing matches {_listed(include or ['**'])}{without}; "

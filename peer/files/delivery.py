@@ -24,7 +24,7 @@ from itertools import chain
 from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO, Final
 
-from peer.content.file_filter import split_patterns
+from peer.content.file_filter import selector_of
 from peer.content.manifest import Kind, Manifest
 from peer.files import failpoints
 from peer.files.destination import (
@@ -41,7 +41,6 @@ from peer.files.names import check_names
 from peer.files.open_files import sync_name, sync_open
 from peer.files.partial import Partial
 from peer.files.removal import directories_below, files_below, remove
-from peer.files.selection import Selection
 from peer.files.syncing import sync_all
 from peer.files.volume import local_volume, moves_directories, volume_at
 from tracker_raft.support.system.late_imports import LATE_IMPORT
@@ -269,7 +268,7 @@ class Delivery:
     def move(self) -> None:
         """Give the files their final names, and record them."""
         owned, changes, live = self._owned, self.changes, self._live
-        selects = Selection(*split_patterns(self._include)).takes if self._include else None
+        selects = selector_of(self._include) if self._include else None
         unwritten: set[str] = set()
         if owned is not None:
             owned.written.syncs = self._is_synced

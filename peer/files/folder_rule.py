@@ -23,7 +23,7 @@ from contextlib import suppress
 from functools import cached_property
 from typing import Final, Protocol
 
-from peer.content.file_filter import FileSelection, select_files, split_patterns
+from peer.content.file_filter import FileSelection, select_files, selector_of
 from peer.content.manifest import Kind, Manifest
 from peer.content.paths import part_of
 from peer.files.destination import Occupied, is_no_content, is_vacant
@@ -33,7 +33,6 @@ from peer.files.known_files import KnownFiles
 from peer.files.local_copy import LocalCopy
 from peer.files.ownership import Ownership, files
 from peer.files.records import was_shared
-from peer.files.selection import Selection
 from peer.files.survey import Survey
 from tracker_raft.protocol.commands import FileRecord
 from tracker_raft.support.output.last_resort import always_heard
@@ -70,7 +69,7 @@ class FolderRule:
         self._owned, self._written, self._top = owned, owned.written, copy.path
         self._copy, self._versions, self._include = copy, versions, include
         self._inventory = copy.inventory or Inventory(copy.path)
-        self._selects = Selection(*split_patterns(include)).takes if include else lambda _: True
+        self._selects = selector_of(include) if include else lambda _: True
         self._on_piece: OnPiece = copy.check_stop
 
     @cached_property

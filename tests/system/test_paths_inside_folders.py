@@ -120,8 +120,8 @@ def test_the_command_replaces_a_file_only_for_a_user_who_asked_for_that(run):
     Path("docs").mkdir()
     Path("docs/q1.csv").write_text("mine")
     *said, command = run("get", "team/docs/q1.csv").stderr.splitlines()
-    assert "--update" not in command and "which exists; to replace it, add --update" in said[-1]
-    paste(run("get", "team/docs/q1.csv", "--update").stderr)
+    assert "--update" not in command and "if it is an older copy, add --update" in said[-1]
+    paste(run("get", "team/docs/q1.csv", "--delete").stderr)
     assert here() == {"docs/q1.csv": "'q1.csv'"}
 
 

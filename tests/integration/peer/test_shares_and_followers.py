@@ -77,14 +77,14 @@ def test_a_follower_finishes_an_interrupted_switch(world, tmp_path, monkeypatch,
     assert not (tmp_path / ".d.switch").exists()
 
 
-@pytest.mark.parametrize("mine", [{}, {"mine": "0"}])
-def test_a_follower_recognises_an_earlier_version(world, tmp_path, mine):
+@pytest.mark.parametrize(("mine", "kept"), [({}, {}), ({"mine": "0"}, {"a.kept": "1", "old": "1"})])
+def test_a_follower_recognises_only_an_equal_earlier_version(world, tmp_path, mine, kept):
     first = world.share({"a": "1", "old": "1"})
     dest = write(tmp_path / "d", {"a": "1", "old": "1", **mine})
     second = world.share({"a": "2"})
     world.client.versions = lambda name, **_: (first.record, second.record)
     world.follow(dest)
-    assert read(dest) == {"a": "2", **mine}
+    assert read(dest) == {"a": "2", **mine, **kept}
 
 
 def test_a_follower_keeps_an_edited_single_file(world, tmp_path):
@@ -119,7 +119,7 @@ def test_an_empty_directory_is_filled(world, tmp_path, monkeypatch):
 def test_an_update_leaves_excluded_files(world, tmp_path):
     world.share({"sub/a": "1", "sub/b.bin": "1"})
     dest = write(tmp_path / "d", {"sub/b.bin": "0", "sub/old": "0"})
-    world.peer.fetch("m", dest, include=patterns_of((), "*.bin"), update=True)
+    world.peer.fetch("m", dest, include=patterns_of((), "*.bin"), delete=True)
     assert read(dest) == {"sub/a": "1", "sub/b.bin": "0"}
 
 

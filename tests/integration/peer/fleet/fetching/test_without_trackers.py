@@ -266,6 +266,8 @@ def test_links_that_are_there_are_not_read(world: World, monkeypatch) -> None:
         with pytest.raises(LocalError, match="exists"):
             world.job.fetch("m", world.directory / "job", link=True)
         world.get(link=True)
+        assert (world.directory / "job" / "hollow" / "extra").exists()
+        world.get(link=True, delete=True)
         assert not (world.directory / "job" / "hollow" / "extra").exists()
 
 
