@@ -64,6 +64,14 @@ def machines(tmp_path: Path) -> Iterator[Machines]:
         yield Machines(cluster, releases, folder)
 
 
+def requires_identity(boss: TrackerClient) -> bool:
+    try:
+        boss.require_identity(deadline_s=READY_S)
+    except Conflict:
+        return False
+    return True
+
+
 @pytest.mark.full
 def test_an_upgraded_cluster_gets_an_identity_under_load(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
@@ -97,7 +105,7 @@ def test_an_upgraded_cluster_gets_an_identity_under_load(
                 load.wait_for(50)
                 cluster.terminate("n1")
                 there.restart("n1")
-                boss.require_identity(deadline_s=READY_S)
+                wait_until(lambda: requires_identity(boss), "closed connections are noticed")
                 load.wait_for(50)
                 cluster.terminate("n3")
                 there.restart("n3")

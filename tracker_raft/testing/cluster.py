@@ -18,7 +18,7 @@ from tracker_raft.cluster.launch import Launch, bring_up
 from tracker_raft.cluster.status import NodeReport, to_json
 from tracker_raft.errors import BadRequest, P2PError
 from tracker_raft.fleet.testing.agents import Agents
-from tracker_raft.identity.credentials import DIRECTORY, Credentials
+from tracker_raft.identity.credentials import ADDRESSES, DIRECTORY, Credentials
 from tracker_raft.identity.principal import AccessRole
 from tracker_raft.support.arguments import (
     Duration,
@@ -296,11 +296,14 @@ class ChaosCluster(Cluster):
         return True
 
     def _setup(self) -> dict[Path, bytes]:
-        """Return the files that :meth:`reset` keeps: the list of nodes, and all credentials."""
+        """Return the files that :meth:`reset` keeps: the list of nodes, and all credentials.
+        A tracker may still be learning the addresses of the others, so those do not count."""
         top = self.data_dir
         patterns = "*.json", f"{DIRECTORY}/*", f"*/{DIRECTORY}/*"
         found = (path for pattern in patterns for path in top.glob(pattern))
-        return {path: path.read_bytes() for path in found if path.is_file()}
+        return {
+            path: path.read_bytes() for path in found if path.is_file() and path.name != ADDRESSES
+        }
 
     def _knows_agents(self) -> bool:
         """Whether an agent has registered. If it still runs, it would take the next test's pushes

@@ -125,3 +125,10 @@ def test_no_two_clusters_get_the_same_port(monkeypatch):
     finally:
         first.close()
         second.close()
+
+
+@pytest.mark.full
+def test_a_cluster_is_reused_although_a_tracker_has_learnt_addresses(tracker_cluster):
+    addresses = tracker_cluster.data_dir / "n1/identity/trackers.txt"
+    addresses.write_text(f"{addresses.read_text()}{tracker_cluster.endpoint('n2')}\n")
+    assert tracker_cluster.reset()
