@@ -34,10 +34,13 @@ class Exclusions:
         has_changed: dict[str, bool] = {}
 
         def differs(directory: str) -> bool:
-            if directory not in has_changed:
-                is_above = bool(directory) and differs(directory.rpartition("/")[0])
-                found[directory] = rules_at(f"{self._top}/{directory}")
-                has_changed[directory] = is_above or found[directory] != self._listed.get(directory)
+            unseen = [] if directory in has_changed else [directory]
+            while unseen and unseen[-1] and (up := unseen[-1].rpartition("/")[0]) not in found:
+                unseen.append(up)
+            for one in reversed(unseen):
+                is_above = bool(one) and has_changed[one.rpartition("/")[0]]
+                found[one] = rules_at(f"{self._top}/{one}")
+                has_changed[one] = is_above or found[one] != self._listed.get(one)
             return has_changed[directory]
 
         for path in paths:

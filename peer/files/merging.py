@@ -23,6 +23,7 @@ from typing import Final
 from peer.content.manifest import Kind, Manifest, parents_of
 from peer.content.paths import is_listed, is_within, paths_of
 from peer.files import failpoints
+from peer.files.descending import Descent, descend
 from peer.files.destination import exists, is_directory, is_no_content, is_partial, part_path
 from peer.files.displacing import Displacer, displaced_name
 from peer.files.final_name import Appeared, check_arrived, give_name
@@ -91,14 +92,14 @@ class Merger:
         removed = () if self._live is None else (FileNotFoundError, NotADirectoryError)
         for _ in range(ATTEMPTS - 1):
             with suppress(Appeared, *removed):
-                return self._merge(source, path)
-        return self._merge(source, path)
+                return descend(self._merge(source, path))
+        return descend(self._merge(source, path))
 
-    def _merge(self, source: Path, path: str) -> None:
+    def _merge(self, source: Path, path: str) -> Descent[None]:
         """Move ``source`` to ``path``, entry by entry."""
         target = self._top / path
         if is_directory(source) and is_directory(target):
-            self._merge_entries(source, path)
+            yield self._merge_entries(source, path)
             return
         if _is_second_name(source, target) or self._keeps_edit(path):
             return
@@ -117,7 +118,7 @@ class Merger:
             self._displace(source, path, path)
         failpoints.reach("merge.moved")
 
-    def _merge_entries(self, source: Path, path: str) -> None:
+    def _merge_entries(self, source: Path, path: str) -> Descent[None]:
         make_writable(target := self._top / path)
         names = sorted(one.name for one in source.iterdir())
         names = [name for name in names if self.is_needed(_join(path, name))]
@@ -129,22 +130,22 @@ class Merger:
                 old = spellings.get(folded(name))
                 if old and name not in listed and exists(target / name):  # they are one name here
                     lacking.discard(old)
-                    self._respell(source / name, _join(path, name), _join(path, old))
+                    yield self._respell(source / name, _join(path, name), _join(path, old))
                 else:
-                    self._merge(source / name, _join(path, name))
+                    yield self._merge(source / name, _join(path, name))
         for name in sorted(lacking):
             with self._alone(_join(path, name)):
                 self.prune(target / name, _join(path, name))
         self.changed.add(target)
 
-    def _respell(self, source: Path, path: str, as_listed: str) -> None:
+    def _respell(self, source: Path, path: str, as_listed: str) -> Descent[None]:
         if not (is_directory(source) and is_directory(self._top / path)):
             self._displace(source, path, as_listed)
             return
         if not self._by_file and self.known.has_directory(as_listed, self._top / as_listed):
             with suppress(OSError):
                 (self._top / as_listed).rename(self._top / path)
-        self._merge(source, path)
+        yield self._merge(source, path)
 
     @contextmanager
     def _alone(self, path: str) -> Iterator[None]:
@@ -206,7 +207,7 @@ class Merger:
         ignores case may list a needed entry in the spelling of an earlier version."""
         names = {folded(path): path.rpartition("/")[2] for path in paths_of(self._new)}
 
-        def visit(as_listed: str, as_needed: str) -> None:
+        def visit(as_listed: str, as_needed: str) -> Descent[None]:
             place = self._top / as_listed
             if not self.is_needed(as_needed):
                 self.prune(place, as_listed)
@@ -217,15 +218,18 @@ class Merger:
                     other = names.get(folded(path), name)
                     if other not in listed and not self.is_needed(path):
                         path = _join(as_needed, other)
-                    visit(_join(as_listed, name), path)
+                    yield visit(_join(as_listed, name), path)
 
-        visit("", "")
+        descend(visit("", ""))
 
     def is_needed(self, path: str) -> bool:
         return is_listed(self._new, path)
 
     def prune(self, place: Path, path: str) -> None:
         """Remove the known entries at and below ``place``, as far as the patterns select them."""
+        descend(self._prune(place, path))
+
+    def _prune(self, place: Path, path: str) -> Descent[None]:
         is_selected = self.scope is None or is_within(path, self.scope)
         if not is_selected and path not in self._above_scope:
             return
@@ -240,7 +244,7 @@ class Merger:
             with writable(place):
                 for name in self._names_in(path):
                     with self._alone(_join(path, name)):
-                        self.prune(place / name, _join(path, name))
+                        yield self._prune(place / name, _join(path, name))
             with suppress(OSError):  # it holds entries of the user's
                 if is_selected:
                     place.rmdir()

@@ -22,6 +22,7 @@ from contextlib import nullcontext, suppress
 from pathlib import Path
 
 from peer.files import failpoints
+from peer.files.descending import Descent, descend, make_directories
 from peer.files.destination import exists, is_directory, is_no_content, is_partial, spare_of
 from peer.files.displacing import Displacer
 from peer.files.final_name import Appeared, move_to_new
@@ -49,7 +50,7 @@ def swap(holder: Path, destination: Path, path: str) -> bool:
             if path:
                 make_writable(old)  # a directory that moves has its ".." rewritten
             if not exists(new):
-                new.parent.mkdir(parents=True, exist_ok=True)
+                make_directories(new.parent)
                 move_to_new(old, new)
             elif not exists(old):
                 move_to_new(new, old)
@@ -127,7 +128,7 @@ class Spare:
     def clear(self) -> None:
         """Remove the old entries that a fetch has written, and bring the others back."""
         try:
-            is_harmless = self._clear("")
+            is_harmless = descend(self._clear(""))
             if not is_harmless and self._brings_back and not exists(self._top):
                 move_to_new(self.path, self._top)
             elif not is_harmless:
@@ -137,7 +138,7 @@ class Spare:
         except PermissionError:
             _log.warning("this user cannot remove the old files in %s; ask their owner", self.path)
 
-    def _clear(self, path: str, *, has_parent: bool = True) -> bool:
+    def _clear(self, path: str, *, has_parent: bool = True) -> Descent[bool]:
         """Clear one entry as far as possible, and return whether nothing of the user's is left.
         ``has_parent`` says that the destination has the directory above it, and no symlink."""
         place = f"{self.path}/{path}" if path else str(self.path)
@@ -146,7 +147,8 @@ class Spare:
         except FileNotFoundError:
             return True
         if stat.S_ISDIR(status.st_mode):
-            return self._clear_directory(path, has_parent and is_directory(self._top / path))
+            is_there = has_parent and is_directory(self._top / path)
+            return (yield from self._clear_directory(path, is_there))
         if not self._may_go(path, status):
             return False
         with suppress(OSError):
@@ -166,7 +168,7 @@ class Spare:
         """Whether this is the double of a file that its user has replaced or removed since."""
         return self._moved.has_restored(path) and self._moved.is_double(path, status)
 
-    def _clear_directory(self, path: str, is_there: bool) -> bool:
+    def _clear_directory(self, path: str, is_there: bool) -> Descent[bool]:
         place = self.path / path
         if path and not is_there and (is_partial(place.name) or not self._is_known(path)):
             return False
@@ -175,7 +177,7 @@ class Spare:
             while names := set(os.listdir(place)) - seen:  # a program may still be saving there
                 seen |= names
                 for inner in (f"{path}/{name}" if path else name for name in sorted(names)):
-                    if self._clear(inner, has_parent=is_there):
+                    if (yield self._clear(inner, has_parent=is_there)):
                         continue
                     if is_there and self._brings_back:
                         self._bring_back(inner)

@@ -17,6 +17,7 @@ from pathlib import Path
 from peer.content.file_filter import FileSelection
 from peer.content.manifest import Manifest
 from peer.content.ranges import Ranges
+from peer.files.descending import make_directories
 from peer.files.destination import is_directory, part_path
 from peer.files.leftovers import pass_on
 from peer.files.partial import Partial
@@ -49,5 +50,5 @@ class Unfinished:
     def _move(self, source: Partial, target: Partial) -> None:
         for path in self._paths:
             with suppress(OSError):
-                Path(target.path_of(path)).parent.mkdir(parents=True, exist_ok=True)
+                make_directories(Path(target.path_of(path)).parent)
                 os.rename(source.path_of(path), target.path_of(path))

@@ -37,6 +37,7 @@ from peer.content.pieces import HASH_BYTES
 from peer.content.ranges import Ranges
 from peer.files.arrivals import set_time
 from peer.files.comparison import Comparer
+from peer.files.descending import make_directories
 from peer.files.destination import is_no_content
 from peer.files.differences import at_or_below, parent_of
 from peer.files.displacing import displaced_name
@@ -277,7 +278,7 @@ class Update:
         for directory in sorted(replaced | (self._directories & last.differences.ways.keys())):
             if directory not in held:
                 if directory in last.holders:  # patterns may have left out those above it
-                    os.makedirs(self._partial.path_of(parent_of(directory)), exist_ok=True)  # noqa: PTH103
+                    make_directories(self._partial.path_of(parent_of(directory)))
                 with suppress(FileExistsError):  # a volume that ignores case has it already
                     self._partial.make_directory(directory)
                 held.add(directory)
