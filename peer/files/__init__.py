@@ -63,6 +63,7 @@ These modules share:
    edit the files, and asks :mod:`.exclusions` whether an ignore file has changed.
 
 Both use :mod:`.open_files` to cache descriptors, :mod:`.holes` for sparse files, :mod:`.mounts` for
-the properties of a file system, and :mod:`.removal` to delete trees. :mod:`.failpoints` lets tests
-kill the process at a chosen stage. :mod:`.missing` has the errors for what does not exist.
+the properties of a file system, :mod:`.descending` to walk deep trees, and :mod:`.removal` to
+delete them. :mod:`.failpoints` lets tests kill the process at a chosen stage. :mod:`.missing` has
+the errors for what does not exist.
 """
