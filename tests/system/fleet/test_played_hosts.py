@@ -303,5 +303,6 @@ def test_a_small_fleet_goes_through_all_phases(tmp_path, monkeypatch):
     assert found["restart"].counts[tally.HANDSHAKES] >= 6
     steps = [step for phase in found.values() for step in phase.steps]
     assert any("tracker_raft.server" in line for line in records.profile(steps, 1000))
-    lines = [page.line(figure.row()) for figure in thousands.figures(found, 3)]
+    # A phase of 0.1 s may use less CPU time than the kernel counts, and then gives no row.
+    lines = [page.line(one.row()) for one in thousands.figures(found, 3) if all(one.ours)]
     assert "6 played hosts on 3 trackers" in lines[0]
