@@ -139,7 +139,7 @@ class Destinations:
             from peer.files.ownership import Ownership
             from peer.files.written import WrittenVersions
         written = self.written(place, name) if request.follows else WrittenVersions(place, name)
-        if request.options.update:
+        if request.options.update and not request.follows:  # a subscriber's record is loaded
             written.load()
         is_nested = request.dest is not None and needs_name(request) and not os.path.lexists(place)
         if is_nested and request.options.update and name:

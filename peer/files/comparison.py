@@ -14,7 +14,7 @@ from peer.content.manifest import Kind, Manifest, Symlink, parents_of
 from peer.content.paths import is_within, topmost
 from peer.files.destination import is_no_content
 from peer.files.differences import Differences
-from peer.files.displacing import displaced_name
+from peer.files.displacing import is_displaced
 from peer.files.inventory import Inventory, OnPiece
 from peer.files.known_files import KnownFiles
 from peer.files.live import Live
@@ -107,7 +107,7 @@ class Comparer:
             return False
         if found.is_directory(path):
             return path in found.entered and known.has_directory(path, self._top / path)
-        if displaced_name(path.rpartition("/")[2]):
+        if is_displaced(path):
             return True
         return known.seems_to_have(path, self._top / path, found.files.get(path))
 

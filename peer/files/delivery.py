@@ -319,7 +319,7 @@ class Delivery:
         return Switch(
             self._destination,
             self._manifest,
-            self._owned,
+            self._protecting,
             self.inventory,
             live=self._live,
             by_file=self._by_file,

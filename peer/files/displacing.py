@@ -44,6 +44,11 @@ def displaced_name(name: str) -> str | None:
     return name[1 : -len(_ENDING)] or None if is_hidden else None
 
 
+def is_displaced(path: str) -> bool:
+    """Return whether ``path`` ends with such a hidden name."""
+    return displaced_name(path.rpartition("/")[2]) is not None
+
+
 def _hidden(target: Path) -> Path:
     return target.with_name(f".{shortened(target.name)}{_ENDING}")
 

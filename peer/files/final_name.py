@@ -15,7 +15,8 @@ from tracker_raft.errors import LocalError
 from tracker_raft.support.system import syscalls
 from tracker_raft.support.system.syscalls import RENAME_NOREPLACE
 
-_UNSUPPORTED = (errno.ENOSYS, errno.EINVAL, errno.EOPNOTSUPP)
+NO_SUCH_RENAME = (errno.ENOSYS, errno.EINVAL, errno.EOPNOTSUPP)
+"""The errors of a volume that has no rename with the given flags."""
 
 
 class Appeared(LocalError):
@@ -61,7 +62,7 @@ def move_to_new(part: Path, destination: Path) -> None:
     except FileExistsError:
         taken = True
     except OSError as error:
-        if error.errno not in _UNSUPPORTED:
+        if error.errno not in NO_SUCH_RENAME:
             raise
         taken = exists(destination)
         if not taken:

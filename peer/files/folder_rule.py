@@ -88,7 +88,7 @@ class FolderRule:
         if not is_replaceable or is_vacant(self._top) or self._owned.is_as_left:
             return False
         self._take_up_cached_record()
-        is_copy = self._has_left(written.manifests.values(), lambda _: True)
+        is_copy = self._has_any(written.manifests.values())
         if (is_copy and self._is_untouched()) or self._take_for_copy(is_copy) or is_copy:
             return True
         others = written.others

@@ -73,8 +73,8 @@ class Switch:
         by_file: bool = False,
     ) -> None:
         self._top, self._new, self._inventory, self._live = destination, new, inventory, live
-        self._owned = None if owned is None or owned.deletes else owned
-        self.merger = Merger(destination, new, self._owned, inventory, live=live, by_file=by_file)
+        self._owned = owned
+        self.merger = Merger(destination, new, owned, inventory, live=live, by_file=by_file)
 
     def run(self, part: Path, plan: Plan, moved: MovingAlong, *, durable: bool) -> bool:
         """Move the entries of ``part``, and return whether something is left at that path."""

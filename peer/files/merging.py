@@ -25,6 +25,7 @@ from peer.content.paths import is_listed, is_within, paths_of
 from peer.files import failpoints
 from peer.files.descending import Descent, descend
 from peer.files.destination import exists, is_directory, is_no_content, is_partial, part_path
+from peer.files.differences import path_in
 from peer.files.displacing import Displacer, displaced_name
 from peer.files.final_name import Appeared, check_arrived, give_name
 from peer.files.inventory import Inventory
@@ -42,8 +43,7 @@ ATTEMPTS: Final = 20
 
 class Merger:
     """Merges the version ``new`` into ``destination``. Paths are relative to the destination, which
-    is ``""``. The arguments and errors are those of :class:`~peer.files.keeping.Switch`, but
-    ``owned`` is None if every file may go."""
+    is ``""``. The arguments and errors are those of :class:`~peer.files.keeping.Switch`."""
 
     def __init__(
         self,
@@ -121,21 +121,21 @@ class Merger:
     def _merge_entries(self, source: Path, path: str) -> Descent[None]:
         make_writable(target := self._top / path)
         names = sorted(one.name for one in source.iterdir())
-        names = [name for name in names if self.is_needed(_join(path, name))]
+        names = [name for name in names if self.is_needed(path_in(path, name))]
         listed = self._names_in(path)
-        lacking = {one for one in listed - {*names} if not self.is_needed(_join(path, one))}
+        lacking = {one for one in listed - {*names} if not self.is_needed(path_in(path, one))}
         spellings = {folded(name): name for name in lacking}
         for name in names:
-            with self._alone(_join(path, name)):
+            with self._alone(path_in(path, name)):
                 old = spellings.get(folded(name))
                 if old and name not in listed and exists(target / name):  # they are one name here
                     lacking.discard(old)
-                    yield self._respell(source / name, _join(path, name), _join(path, old))
+                    yield self._respell(source / name, path_in(path, name), path_in(path, old))
                 else:
-                    yield self._merge(source / name, _join(path, name))
+                    yield self._merge(source / name, path_in(path, name))
         for name in sorted(lacking):
-            with self._alone(_join(path, name)):
-                self.prune(target / name, _join(path, name))
+            with self._alone(path_in(path, name)):
+                self.prune(target / name, path_in(path, name))
         self.changed.add(target)
 
     def _respell(self, source: Path, path: str, as_listed: str) -> Descent[None]:
@@ -165,10 +165,9 @@ class Merger:
             return names
         hidden = {one: name for one in names if (name := displaced_name(one)) is not None}
         for one, name in hidden.items():
-            if not self.is_needed(_join(path, one)) and not self._owned.written.lists(
-                _join(path, one)
-            ):
-                self.files.recover(place / name, _join(path, name))
+            inside = path_in(path, one)
+            if not self.is_needed(inside) and not self._owned.written.lists(inside):
+                self.files.recover(place / name, path_in(path, name))
         return set(os.listdir(place)) if hidden else names  # noqa: PTH208
 
     def _keeps_edit(self, path: str) -> bool:
@@ -214,11 +213,11 @@ class Merger:
             elif is_directory(place):
                 listed = self._names_in(as_listed)
                 for name in listed:
-                    path = _join(as_needed, name)
+                    path = path_in(as_needed, name)
                     other = names.get(folded(path), name)
                     if other not in listed and not self.is_needed(path):
-                        path = _join(as_needed, other)
-                    yield visit(_join(as_listed, name), path)
+                        path = path_in(as_needed, other)
+                    yield visit(path_in(as_listed, name), path)
 
         descend(visit("", ""))
 
@@ -243,8 +242,8 @@ class Merger:
         elif self.known.has_directory(path, place) and not is_partial(place.name):
             with writable(place):
                 for name in self._names_in(path):
-                    with self._alone(_join(path, name)):
-                        yield self._prune(place / name, _join(path, name))
+                    with self._alone(path_in(path, name)):
+                        yield self._prune(place / name, path_in(path, name))
             with suppress(OSError):  # it holds entries of the user's
                 if is_selected:
                     place.rmdir()
@@ -272,7 +271,3 @@ def _is_second_name(one: Path, other: Path) -> bool:
         return is_linked and os.path.samestat(status, os.lstat(other))
     except OSError:
         return False
-
-
-def _join(directory: str, name: str) -> str:
-    return f"{directory}/{name}" if directory else name

@@ -14,6 +14,7 @@ from typing import Final, NamedTuple
 from unicodedata import normalize
 
 from peer.content.manifest import Manifest, parents_of
+from peer.files.differences import name_in, path_in
 from peer.files.volume import is_one_name
 from tracker_raft.errors import LocalError
 from tracker_raft.support.system.streams import UTF8_HINT, names_are_utf8
@@ -64,7 +65,7 @@ def misfits(
     for spellings in look_alikes(paths):
         taken: list[str] = []
         for path in sorted(spellings, key=lambda one: (bool(comes_late(one)), one)):
-            twins = (one for one in taken if is_one_name(part.parent, _name(one), _name(path)))
+            twins = (one for one in taken if is_one_name(part.parent, name_in(one), name_in(path)))
             if (twin := next(twins, None)) is None:
                 taken.append(path)
                 continue
@@ -81,7 +82,7 @@ def _too_long(paths: Iterable[str], part: Path) -> Iterator[Misfit]:
             continue
         way = ""
         for name in path.split("/"):
-            way = f"{way}/{name}" if way else name
+            way = path_in(way, name)
             if (size := len(way.encode())) > room:
                 cause = f"has {size} bytes, a path in {part.parent} may have {room}"
                 yield Misfit(way, cause, "Choose a destination with a shorter path")
@@ -113,10 +114,6 @@ def look_alikes(paths: Iterable[str]) -> list[list[str]]:
         for path in sorted(group):
             siblings.setdefault((key, path.rpartition("/")[0]), []).append(path)
     return [group for group in siblings.values() if len(group) > 1]
-
-
-def _name(path: str) -> str:
-    return path.rpartition("/")[2]
 
 
 def _is_form_of(one: str, other: str) -> bool:

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Final
 
 from peer.content.manifest import Manifest
-from peer.files.differences import parent_of
+from peer.files.differences import name_in, parent_of
 from peer.files.mounts import kind_at
 from peer.files.names import misfits
 from peer.files.partial import Partial
@@ -66,9 +66,9 @@ def refused_arrivals(
     new = [path for path in paths if found is None or not found.has(path)]
     with _unless_full():
         if new and kind_at(str(partial.path)) not in TAKE_ALL_NAMES:
-            answers = refused_names(near, set(map(_name, new)))
-            for path in (path for path in new if _name(path) in answers):
-                causes[path] = f"has a name that the volume refuses ({answers[_name(path)]})"
+            answers = refused_names(near, set(map(name_in, new)))
+            for path in (path for path in new if name_in(path) in answers):
+                causes[path] = f"has a name that the volume refuses ({answers[name_in(path)]})"
         if selected.links and (answer := refusal_of_symlinks(near, selected.links[0].target)):
             cause = f"is a symlink, and the volume takes none ({answer})"
             causes |= {link.path: cause for link in selected.links}
@@ -94,7 +94,3 @@ def _unless_full() -> Iterator[None]:
     except OSError as error:
         if error.errno not in NO_ROOM:
             raise
-
-
-def _name(path: str) -> str:
-    return path.rpartition("/")[2]

@@ -23,7 +23,7 @@ from typing import NamedTuple
 
 from peer.files.destination import is_filled, is_no_content, works_in
 from peer.files.differences import Differences, parent_of
-from peer.files.displacing import displaced_name
+from peer.files.displacing import is_displaced
 from peer.files.mounts import mount_below
 from peer.files.names import folded
 from peer.files.ownership import Ownership
@@ -102,7 +102,7 @@ class Planner:
     def _must_merge(self, compared: Comparison) -> bool:
         if self._by_file:
             return True
-        if self._keeps and any(displaced_name(x.rpartition("/")[2]) for x in compared.going):
+        if self._keeps and any(map(is_displaced, compared.going)):
             return True  # a killed merge has left it
         found = compared.found
         return self._follows and (

@@ -24,8 +24,9 @@ from pathlib import Path
 from peer.files import failpoints
 from peer.files.descending import Descent, descend, make_directories
 from peer.files.destination import exists, is_directory, is_no_content, is_partial, spare_of
+from peer.files.differences import path_in
 from peer.files.displacing import Displacer
-from peer.files.final_name import Appeared, move_to_new
+from peer.files.final_name import NO_SUCH_RENAME, Appeared, move_to_new
 from peer.files.known_files import KnownFiles
 from peer.files.leftovers import leave_replaced, owner_of
 from peer.files.moving_along import MovingAlong
@@ -34,8 +35,6 @@ from peer.files.removal import make_writable, remove, writable
 from peer.files.volume import volume_at
 from tracker_raft.support.output.last_resort import always_heard
 from tracker_raft.support.system import syscalls
-
-_UNSUPPORTED = (errno.ENOSYS, errno.EINVAL, errno.EOPNOTSUPP)
 
 _log = always_heard(logging.getLogger(__name__))
 
@@ -59,7 +58,7 @@ def swap(holder: Path, destination: Path, path: str) -> bool:
     except (Appeared, FileNotFoundError):
         return False
     except OSError as error:
-        if error.errno not in (*_UNSUPPORTED, errno.EXDEV):  # that is a lower layer of an overlay
+        if error.errno not in (*NO_SUCH_RENAME, errno.EXDEV):  # that is a lower layer of an overlay
             raise
         return False
     failpoints.reach("merge.moved")
@@ -70,7 +69,7 @@ def _exchange(new: Path, old: Path, *, is_top: bool) -> None:
     try:
         syscalls.rename_with_flags(new, old, syscalls.RENAME_EXCHANGE)
     except OSError as error:
-        if error.errno not in _UNSUPPORTED or not (is_directory(new) or is_directory(old)):
+        if error.errno not in NO_SUCH_RENAME or not (is_directory(new) or is_directory(old)):
             raise
         aside = _aside(new)
         if is_top and is_partial(new.name):
@@ -176,7 +175,7 @@ class Spare:
         with writable(place):
             while names := set(os.listdir(place)) - seen:  # a program may still be saving there
                 seen |= names
-                for inner in (f"{path}/{name}" if path else name for name in sorted(names)):
+                for inner in (path_in(path, name) for name in sorted(names)):
                     if (yield self._clear(inner, has_parent=is_there)):
                         continue
                     if is_there and self._brings_back:

@@ -40,7 +40,7 @@ from peer.files.comparison import Comparer
 from peer.files.descending import make_directories
 from peer.files.destination import is_no_content
 from peer.files.differences import at_or_below, parent_of
-from peer.files.displacing import displaced_name
+from peer.files.displacing import is_displaced
 from peer.files.hash_cache import modification_time_in, same_but_change_time, size_in, stamps_of
 from peer.files.inventory import Inventory, OnPiece
 from peer.files.leftovers import READ_FACTOR, drop_links
@@ -313,7 +313,8 @@ class Update:
         """Give the unchanged entries that cannot be linked their old times."""
         found, differences = self.last.found, self.last.differences
         links = [one for one in self._selected.links if parent_of(one.path) in replaced]
-        links = [one for one in links if one.path not in self._left_out()] if self._live else links
+        if (live := self._live) is not None:
+            links = [one for one in links if not live.leaves_out(one.path)]
         for link in links:
             if link.path not in held:
                 os.symlink(link.target, self._partial.path_of(link.path))
@@ -348,7 +349,7 @@ class Update:
         in_the_way = (x for x in self._directories if found.has(x) and not found.is_directory(x))
         paths = self.last.going.union(x for x in in_the_way if self._comparer.may_go(x, found))
         paths = {x for x in paths - parents_of(paths) - {""} if is_within(x, steps)}
-        shown = (x for x in paths if not displaced_name(x.rpartition("/")[2]))
+        shown = (x for x in paths if not is_displaced(x))
         return sorted(f"{path}/" if found.is_directory(path) else path for path in shown)
 
     def without_refused(self, paths: list[str]) -> list[str]:

@@ -59,14 +59,7 @@ def of_fetched(fetched: Fetched) -> dict[str, Any]:
     if fetched.tag_version is None:
         del value["tag_version"]
     value["refused"] = dict(fetched.refused)
-    for key in (
-        "missing",
-        "edited",
-        "refused",
-        "own_files",
-        "set_aside",
-        "deleted",
-    ):  # mostly empty
+    for key in ("missing", "edited", "refused", "own_files", "set_aside", "deleted"):
         if not value[key]:
             del value[key]
     return {"event": DONE, **value}
