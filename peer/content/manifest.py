@@ -351,6 +351,14 @@ def _check_paths(manifest: Manifest) -> None:
             raise BadRequest(f"path {parent!r} is listed, but others lie below it")
 
 
+def name_in(path: str) -> str:
+    return path.rpartition("/")[2]
+
+
+def path_in(directory: str, name: str) -> str:
+    return f"{directory}/{name}" if directory else name
+
+
 def parents_of(paths: Iterable[str]) -> set[str]:
     """Return all directories above ``paths``. Each is visited only once."""
     parents: set[str] = set()

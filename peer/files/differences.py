@@ -14,14 +14,6 @@ def parent_of(path: str) -> str:
     return path.rpartition("/")[0]
 
 
-def name_in(path: str) -> str:
-    return path.rpartition("/")[2]
-
-
-def path_in(directory: str, name: str) -> str:
-    return f"{directory}/{name}" if directory else name
-
-
 class Differences:
     """The ``paths`` at which two trees differ. The top of a tree is ``""``."""
 

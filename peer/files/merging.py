@@ -20,12 +20,11 @@ from functools import cached_property
 from pathlib import Path
 from typing import Final
 
-from peer.content.manifest import Kind, Manifest, parents_of
+from peer.content.manifest import Kind, Manifest, parents_of, path_in
 from peer.content.paths import is_listed, is_within, paths_of
 from peer.files import failpoints
 from peer.files.descending import Descent, descend
 from peer.files.destination import exists, is_directory, is_no_content, is_partial, part_path
-from peer.files.differences import path_in
 from peer.files.displacing import Displacer, displaced_name
 from peer.files.final_name import Appeared, check_arrived, give_name
 from peer.files.inventory import Inventory

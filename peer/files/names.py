@@ -13,8 +13,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 from unicodedata import normalize
 
-from peer.content.manifest import Manifest, parents_of
-from peer.files.differences import name_in, path_in
+from peer.content.manifest import Manifest, name_in, parents_of, path_in
 from peer.files.volume import is_one_name
 from tracker_raft.errors import LocalError
 from tracker_raft.support.system.streams import UTF8_HINT, names_are_utf8

@@ -14,8 +14,8 @@ from functools import cache
 from pathlib import Path
 from typing import Final
 
-from peer.content.manifest import Manifest
-from peer.files.differences import name_in, parent_of
+from peer.content.manifest import Manifest, name_in
+from peer.files.differences import parent_of
 from peer.files.mounts import kind_at
 from peer.files.names import misfits
 from peer.files.partial import Partial

@@ -21,10 +21,10 @@ import stat
 from contextlib import nullcontext, suppress
 from pathlib import Path
 
+from peer.content.manifest import path_in
 from peer.files import failpoints
 from peer.files.descending import Descent, descend, make_directories
 from peer.files.destination import exists, is_directory, is_no_content, is_partial, spare_of
-from peer.files.differences import path_in
 from peer.files.displacing import Displacer
 from peer.files.final_name import NO_SUCH_RENAME, Appeared, move_to_new
 from peer.files.known_files import KnownFiles
