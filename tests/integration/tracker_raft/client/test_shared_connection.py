@@ -235,6 +235,8 @@ def test_a_lease_leaves_a_clogged_connection(start, monkeypatch, cause):
         line, request = one.next()
         frame = wire.encode({"id": request["id"], **NONE, "more": bytes(50_000)}, 100_000)
         cut = 1000 if cause == "large reply" else 0
+        (shared,) = tracker._requester._connections._open.values()
+        wait_until(lambda: shared._reader, "the poll reads, and so closes what is not needed")
         if not cut:
             listing, read = start(tracker.list), one.next()
         serve = one.always
