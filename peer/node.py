@@ -15,6 +15,7 @@ import secrets
 import threading
 from collections.abc import Callable, Collection, Sequence
 from contextlib import nullcontext
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO, NoReturn, Self
 
@@ -251,9 +252,15 @@ class Peer(FleetCalls, OriginCalls):
         on_withdrawn: Callable[[str], object] | None = None,
         watch: bool = False,
         live: bool = False,
+        logs: str | Sequence[str] = (),
+        allow_empty: bool = False,
         on_published: Callable[[FileRecord], object] | None = None,
     ) -> peer.Shared:
         """Publish a file or directory, and serve it until this peer closes.
+
+        Keys of a cluster, and the data of version control such as ``.git``, are left out.
+        Credentials such as ``.env`` raise ``BadRequest``, and a watched share leaves them out. To
+        publish such an entry, name it in ``include`` without wildcards.
 
         After an error, the files are not served. The version may be published all the same: after
         ``OutcomeUnknown``, or if the call has failed to move ``tag``, which is a second write.
@@ -280,9 +287,12 @@ class Peer(FleetCalls, OriginCalls):
                 patterns and ``follow_links``, it needs no ``replace`` if it published the newest
                 version.
             live: Watch a folder in which people work, and whose files do not depend on each other.
-                Each file is published once its own edits have settled, and a log file also while it
-                grows. A file that keeps changing, or cannot be read, stays as it was last
-                published. This implies ``watch``.
+                Each file is published once its own edits have settled, and a log also while it
+                grows. A file that is in use, or cannot be read, stays as it was last published.
+                This implies ``watch``.
+            logs: With ``watch``: patterns for further logs, besides ``*.log``, ``*.out``, ``*.err``
+                and TensorBoard's event files. A log may be published while a program has it open.
+            allow_empty: Let a directory without files replace a version that has some.
             on_published: With ``watch``, receives each later version, in another thread.
 
         Returns:
@@ -291,7 +301,8 @@ class Peer(FleetCalls, OriginCalls):
         Raises:
             BadRequest: An argument is invalid.
             Conflict: The name has other files, and ``replace`` is not set. Or ``watch`` is set, and
-                the name was pushed or placed in a fleet.
+                the name was pushed or placed in a fleet. Or the directory has no files, and the
+                name has some.
             Contended: Other writers of the name were ahead until the deadline. Nothing changed, and
                 a repeat may succeed. It is also an ``Unavailable``, an ``Outdated`` and a
                 ``Conflict``, so catch it before ``Conflict``.
@@ -306,25 +317,37 @@ class Peer(FleetCalls, OriginCalls):
         """
         with LATE_IMPORT:  # many programs only fetch
             from peer.files import scan
-            from peer.files.listing import list_path
             from peer.files.records import note_shared
             from peer.files.selection import Selection
+            from peer.transfer.announce import sources
             from peer.transfer.announce.publishing import publish_one, shared_by, version_meant
         name = check_new_name(scan.share_name(path)) if name is None else reference_of(name)
+        selection = Selection(include, exclude)
         note_shared(path)
         if watch or live:
             with LATE_IMPORT:
                 from peer.transfer.watching.live.sharing import LiveWatcher  # few shares watch
-                from peer.transfer.watching.watcher import Watcher
+                from peer.transfer.watching.watcher import Start, Watcher
             kind = LiveWatcher if live else Watcher
             watcher = kind(self, self._service, name, tag, meta, on_withdrawn, on_published)
-            selection = Selection(include, exclude)
-            return watcher.start(path, follow_links, selection, replace, rehash, progress)
+            how = logs, replace, allow_empty, rehash, progress
+            return watcher.start(Start(path, follow_links, selection, *how))
+        if logs:
+            raise BadRequest("logs needs watch or live; any other share publishes each file once")
         version = version_meant(self.trackers, name)
         if meta:
             self.trackers.require_meta(meta)
         address = self._service.start().address  # fail before hashing, which takes long
-        listing = list_path(path, follow_links, Selection(include, exclude))
+        newest = None if replace else partial(sources.newest_with, self.trackers, name, meta)
+        listing, held = sources.listed_beside(
+            version or newest, path, follow_links, selection, progress
+        )
+        if version is None and held is not None:
+            version, meta = held, None
+        if version is None and not allow_empty:
+            manifest_of = partial(sources.served_manifest, self)
+            if why := sources.why_not_empty(self.trackers, manifest_of, name, tag, listing):
+                raise sources.WouldEmpty(why)
         scanned = scan.hashed(listing, rehash, progress, version.piece_bytes if version else None)
         holder = object()
         record = publish_one(
@@ -339,7 +362,7 @@ class Peer(FleetCalls, OriginCalls):
             meta=meta,
             holder=holder,
         )
-        return shared_by(self._service, holder, record, Path(path), address)
+        return shared_by(self._service, holder, record, Path(path), address, listing.protected)
 
     @ends_at_close()
     def share_each(
@@ -395,7 +418,7 @@ class Peer(FleetCalls, OriginCalls):
         """
         with LATE_IMPORT:
             from peer.files import scan
-            from peer.files.listing import list_path
+            from peer.files.offered import list_path
             from peer.files.records import note_shared
             from peer.files.selection import Selection
             from peer.files.shareable import check_each
@@ -420,7 +443,9 @@ class Peer(FleetCalls, OriginCalls):
         )
         inside = [Path(directory, record.name.removeprefix(prefix)) for record in records]
         return [
-            shared_by(self._service, (holder, record.name), record, place, address)
+            shared_by(
+                self._service, (holder, record.name), record, place, address, listing.protected
+            )
             for record, place in zip(records, inside, strict=True)
         ]
 

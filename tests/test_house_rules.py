@@ -257,6 +257,7 @@ WALL_CLOCK = {
     "peer/files/written.py": "the age of a file that a kill has left, also after a reboot",
     "peer/files/leftovers.py": "the age of a probe that a kill has left, also after a reboot",
     "peer/files/records.py": "the age of the record of a path, also after a reboot",
+    "peer/files/writers.py": "the age of a file's stamps",
     "peer/following/kept.py": "the age of a kept version, also after a reboot",
     "peer/transfer/watching/records.py": "the age of the record of a share, also after a reboot",
     "tracker_raft/support/system/process_start.py": "the start of a process, for earlier releases",

@@ -85,6 +85,8 @@ def share(
     exclude: str | Sequence[str] = (),
     watch: bool = False,
     live: bool = False,
+    logs: str | Sequence[str] = (),
+    allow_empty: bool = False,
     **own: Unpack[PeerSettings],
 ) -> Iterator[peer.Shared]:
     """Publish a file or directory, and serve it while the ``with`` block runs.
@@ -92,6 +94,10 @@ def share(
     The call does nothing without ``with``, and warns. After the block, the version stays published,
     but only other peers that serve it can send it. In a fleet, :func:`push` leaves the files with
     agents instead.
+
+    Keys of a cluster, and the data of version control such as ``.git``, are left out. Credentials
+    such as ``.env`` raise ``BadRequest``, and a watched share leaves them out. To publish such an
+    entry, name it in ``include`` without wildcards.
 
     Args:
         path: The file or directory.
@@ -111,6 +117,9 @@ def share(
             fleet.
         live: Watch a folder in which people work, and publish each file once it has settled,
             whatever the others do. This implies ``watch``.
+        logs: With ``watch``: patterns for further logs, besides ``*.log``, ``*.out``, ``*.err`` and
+            TensorBoard's event files. A log may be published while a program has it open.
+        allow_empty: Let a directory without files replace a version that has some.
         **own: Settings of the :class:`Peer`: ``trackers``, ``settings``, ``identity``, ``bind``,
             ``advertise``, ``insecure``, ``zone``, ``up_bytes_s``, ``down_bytes_s``, ``pieces``,
             ``agent`` and ``origins``. The environment and ``p2p.toml`` supply the rest.
@@ -145,6 +154,8 @@ def share(
             exclude=exclude,
             watch=watch,
             live=live,
+            logs=logs,
+            allow_empty=allow_empty,
         )
 
 

@@ -11,7 +11,8 @@ import click
 
 from peer.cli.checks import checked
 from peer.content.file_filter import compile_patterns
-from peer.files.listing import Listing, list_path
+from peer.files.listing import Listing
+from peer.files.offered import list_path
 from peer.files.selection import Selection
 from tracker_raft.cli.common import emit_json
 from tracker_raft.errors import BadRequest
@@ -61,7 +62,7 @@ def print_dry_run(
     path: Path, follow_links: bool, selection: Selection | None, as_json: bool
 ) -> None:
     """Print the files that publishing ``path`` would include. The errors are those of
-    :func:`peer.files.listing.list_path`."""
+    :func:`peer.files.offered.list_path`."""
     print_listing(list_path(path, follow_links, selection), as_json)
 
 
@@ -81,6 +82,7 @@ def print_listing(listing: Listing, as_json: bool, prefix: str = "") -> None:
                 "files": [{"path": path, "size": count} for path, count in files],
                 "directories": listing.directories,
                 "links": [{"path": link.path, "target": link.target} for link in listing.links],
+                "left_out": sorted(listing.protected),
                 "warnings": listing.warnings,
             }
         )

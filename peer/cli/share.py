@@ -22,12 +22,14 @@ from peer.cli.options import (
 )
 from peer.cli.publishing import meta_option, print_listing, selection_options
 from peer.cli.served import ServedContents, warn_of_only_copies
-from peer.files.listing import list_path
+from peer.content.file_filter import compile_patterns
+from peer.files.offered import list_path
 from peer.files.scan import share_name
 from peer.files.selection import Selection
 from peer.files.shareable import check_each
 from peer.node import Peer
 from peer.transfer.announce.publishing import Shared
+from peer.transfer.announce.sources import WouldEmpty
 from peer.transfer.watching.own_name import NotWatchable, WouldReveal
 from tracker_raft.cli.common import (
     emit_json,
@@ -62,7 +64,10 @@ WATCH_CURE = (
 
     If a file changes, the command stops serving it. It fails when nothing is left to serve. With
     --watch, it publishes a new version instead, once all files have settled. Use --live for a
-    folder in which people work: there, no file waits for another.
+    folder in which people work: there, no file waits for another, and logs arrive while they grow.
+
+    Keys of a cluster and .git are left out. Credentials such as .env are refused, or left out with
+    --watch and --live. To publish such an entry, name it: --include '*' --include .env.
 
     \b
     Examples:
@@ -97,8 +102,22 @@ WATCH_CURE = (
     "--live",
     is_flag=True,
     help="As --watch, for files that do not depend on each other. Publishes each file once it has "
-    "settled, and growing files such as logs every 30 s. A restless or unreadable file keeps its "
-    "last entry. Colleagues get the files one by one, so use --watch for databases and .git.",
+    "settled, and growing logs every 30 s. A file that is in use or unreadable keeps its last "
+    "entry. Colleagues get the files one by one, so use --watch if they must fit together.",
+)
+@click.option(
+    "--log",
+    "logs",
+    multiple=True,
+    metavar="PATTERN",
+    callback=checked(compile_patterns),
+    help="With --watch or --live: publish matching files even while a program has them open, as "
+    "*.log, *.out, *.err and TensorBoard's event files are. Repeatable.",
+)
+@click.option(
+    "--allow-empty",
+    is_flag=True,
+    help="Let a directory without files replace a version that has some.",
 )
 @click.option(
     "--tag", metavar="TAG", callback=checked(check_tag), help="Move this tag to the version."
@@ -138,6 +157,8 @@ def share(
     replace: bool,
     watch: bool,
     live: bool,
+    logs: tuple[str, ...],
+    allow_empty: bool,
     tag: str | None,
     meta: Metadata,
     follow_links: bool,
@@ -157,13 +178,17 @@ def share(
     if watch and (each or copies is not None):
         both = f"{'--live' if live else '--watch'} and {'--each' if each else '--copies'}"
         raise click.UsageError(f"{both} cannot be combined")
+    if logs and not watch:
+        raise click.UsageError("--log needs --watch or --live")
+    if each and allow_empty:
+        raise click.UsageError("--each needs files; --allow-empty is for a single name")
     if dry_run:
         selection = Selection(include, exclude)
         if watch:
             from peer.transfer.watching.live.sharing import live_listing  # few commands need them
             from peer.transfer.watching.watcher import watched_selection
 
-            selection = watched_selection(path, selection)
+            selection = watched_selection(path, selection, is_live=live)
         listing = (live_listing if live else list_path)(path, follow_links, selection)
         if each:
             check_each(prefix, listing.kind, listing.files, listing.links)
@@ -196,15 +221,15 @@ def share(
             }
             if watch:
                 on_published = partial(_print_version, as_json)
-                options |= {"watch": True, "live": live, "on_published": on_published}
+                options |= {"watch": True, "live": live, "logs": logs, "on_published": on_published}
             try:
                 if each:
                     shared = peer.share_each(path, prefix, **options)
                 else:
-                    shared = [peer.share(path, name, tag=tag, **options)]
+                    shared = [peer.share(path, name, tag=tag, allow_empty=allow_empty, **options)]
             except Conflict as error:
                 if (name is not None and "@" in name) or isinstance(
-                    error, NotWatchable | WouldReveal | Contended
+                    error, NotWatchable | WouldReveal | WouldEmpty | Contended
                 ):
                     raise
                 # The message of the tracker is for every client; this command can name its option.
@@ -224,6 +249,8 @@ def share(
             if not as_json:
                 echo("stopping")
             warn_of_only_copies(peer, [one.record for one in shared], is_watched=watch)
+            if copies is not None:  # a script must not go on as if the copies existed
+                raise
 
 
 def _if_anothers(peer: Peer, name: str) -> str:
@@ -257,7 +284,7 @@ def _print_shared(
     for shared in all_shared:
         if as_json:
             place = {"path": shared.path, "address": shared.address, "peer": peer}
-            emit_json({**shared.record.to_dict(), **place})
+            emit_json({**shared.record.to_dict(), **place, "left_out": shared.left_out})
         elif each:
             echo(f"{shared.record.versioned}  {size(shared.record.size)}")
         else:

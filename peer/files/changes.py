@@ -6,7 +6,7 @@ from collections.abc import Collection
 from pathlib import Path
 
 from peer.content.manifest import FileEntry, Manifest
-from peer.files.listing import ListedFile, Listing, walk
+from peer.files.listing import ListedFile, Listing, walk_again
 from peer.files.scan import scan
 from tracker_raft.errors import LocalError, P2PError
 
@@ -15,10 +15,11 @@ def change_since(listing: Listing, manifest: Manifest) -> str:
     """Describe how the listed files and links have changed, or return "" if they have not.
 
     ``manifest`` is the result of hashing ``listing``. A file with its old size and new times is
-    read again, so one that was only touched is no change.
+    read again, so one that was only touched is no change. One that was open for writing is read
+    again too, because a memory mapping may have changed it.
     """
     try:
-        now = walk(listing.top, listing.follow_links, listing.selection)
+        now = walk_again(listing)
         if now.kind is not listing.kind:
             return f"{listing.top} was replaced"
         before, after = _paths(listing), _paths(now)
@@ -55,7 +56,7 @@ def _paths(listing: Listing) -> set[str]:
 def _differs(entry: FileEntry, old: ListedFile, new: ListedFile | None, whole: Manifest) -> bool:
     if new is None or (new.source.size, new.executable) != (entry.size, entry.executable):
         return True
-    if new.stamps == old.stamps:
+    if new.stamps == old.stamps and not old.source.was_open:
         return False
     again = scan(new.source.path, piece_bytes=whole.piece_bytes)
     return [one.hashes for one in again.manifest.files] != [entry.hashes]

@@ -5,8 +5,8 @@ Rules
 * A piece is read into memory before it is sent, because ``sendfile`` would pass on a later write.
 * Its bytes count if the file still has the stamps of its hashing after the read. Otherwise they
   must have the piece's hash. So the unchanged pieces of a changed file stay available.
-* A write through a memory mapping may leave the stamps alone. Without ``trusts_stamps``, each piece
-  must have its hash.
+* A write through a memory mapping may leave the stamps alone. So each piece of a file that may
+  have one must have its hash, and without ``trusts_stamps`` each piece of any file.
 * A request checks its own files and the ignore files above them, so nothing here depends on how
   soon the owner learns of a change. The owner's calls only keep the announced pieces up to date.
 * A request for a lost piece gets :class:`Unavailable`. Peers of every release then connect again
@@ -114,7 +114,11 @@ class ChangingFiles(LosingFiles):
         if span.file in self._gone:
             raise self._lacks(span)
         is_trusted = self._trusts_stamps and span.file not in self._doubted
-        if is_trusted and self._read_unchanged(span, view):
+        if (
+            is_trusted
+            and not self._sources[span.file].is_unproven
+            and self._read_unchanged(span, view)
+        ):
             return
         (whole,) = self.manifest.pieces.spans(span.piece, 1)
         if span.length == whole.length == len(view):

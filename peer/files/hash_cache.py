@@ -9,6 +9,7 @@ Rules
   clock give the same stamps, and hashes read between them would be taken for those of the second.
   So a file is cached only if its stamps were older than that *before* its bytes were read. Any
   later write then changes the stamps.
+* **Nor are files that a memory mapping may still change** (:mod:`peer.files.writers`).
 * **Only files of this user count.** The folder and the file must belong to the effective user and
   be writable by nobody else, and links are not followed. Others are ignored with a warning.
 * The cache is optional. If it is damaged, of another version, unreadable or the disk is full, it is
@@ -16,10 +17,8 @@ Rules
 * Each shared path has one cache file, replaced in one step: of two concurrent shares the later one
   wins. The folder is bounded; the least recently used files are removed.
 
-The stamps miss a program that keeps writing through a memory mapping (only the first write to a
-page changes them, until the page is on disk), a raw write below the file system, and a file server
-with a stopped clock. Peers verify each piece, so wrong bytes are refused. ``share --rehash``
-corrects the cache.
+The stamps miss a raw write below the file system, and a file server with a stopped clock. Peers
+verify each piece, so wrong bytes are refused. ``share --rehash`` corrects the cache.
 
 Layout: a line with the version, the SHA-256 of the rest, and one msgpack map: ``top``, and
 ``files``: from the path inside the tree to stamps and joined hashes. The piece size follows from
@@ -103,6 +102,10 @@ def modification_time_in(stamps: bytes) -> int:
 
 def change_time_in(stamps: bytes) -> int:
     return int(_STAMPS.unpack(stamps)[2])
+
+
+def device_in(stamps: bytes) -> int:
+    return int(_STAMPS.unpack(stamps)[4])
 
 
 def same_but_change_time(one: bytes, other: bytes) -> bool:

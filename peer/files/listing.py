@@ -6,6 +6,7 @@ Rules
 * With a :class:`Selection`, its patterns and the ``.p2pignore`` files leave out more. An excluded
   directory is not read. One that only holds excluded entries is listed as empty, so that they have
   no effect on the content id.
+* A selection also leaves out the :mod:`~peer.files.protected` entries that it does not name.
 * Nothing else is skipped: what a manifest cannot hold (a pipe, a socket, a device, a name that is
   not UTF-8, a link that leaves the tree) is an error with its name. A caller may collect
   these errors instead, and gets the other entries.
@@ -16,21 +17,21 @@ Rules
 
 from __future__ import annotations
 
-import logging
 import os
 import stat
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from dataclasses import field
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 from peer.content.manifest import LIMITS, Kind, Symlink, check_path, check_target
-from peer.files import mistakes
+from peer.files import mistakes, protected
 from peer.files.destination import is_left_by_fetch
 from peer.files.hash_cache import stamps_of
 from peer.files.missing import NoSuchPath
-from peer.files.mistakes import IGNORE_FILE
+from peer.files.mistakes import IGNORE_FILE, FromOutside, MistypedExclusion
 from peer.files.mounts import type_name
+from peer.files.protected import Protected
 from peer.files.scanned import SourceFile as SourceFile
 from peer.files.selection import Selection
 from peer.files.shareable import check_empty
@@ -41,10 +42,6 @@ from tracker_raft.support.system.streams import UTF8_HINT, names_are_utf8
 
 if TYPE_CHECKING:
     from peer.files.ignore_file import IgnoreFile
-
-SUSPECTS_SHOWN_MAX = 5
-
-_log = logging.getLogger(__name__)
 
 
 class ListedFile(NamedTuple):  # faster to create than a dataclass; there may be a million
@@ -76,11 +73,21 @@ class Listing:
     left_out: int = 0
     """The number of entries that are not selected. A directory counts once."""
     incomplete: list[str] = field(default_factory=list)
-    suspects: set[str] = field(default_factory=set)
-    """The paths that look like Git data or virtual environments
-    (:func:`peer.files.mistakes.suspect`)."""
+    environments: set[str] = field(default_factory=set)
+    """The paths of the directories that look like virtual environments."""
+    protects: bool = False
+    """Whether protected entries are left out."""
+    protected: dict[str, Protected] = field(default_factory=dict)
+    """Those of them that would have been published otherwise."""
+    credentials: set[str] = field(default_factory=set)
+    """Those of them about which the user has not decided."""
+    from_outside: tuple[FromOutside, ...] = ()
+    """The ``exclude`` patterns that may be mistyped."""
+    earlier: Mapping[str, object] = field(default_factory=dict)
+    """The entries of an earlier listing. Its unchanged files are not searched for keys again."""
     warnings: list[str] = field(default_factory=list)
-    """The warnings about the selected files that :func:`list_path` has logged."""
+    """The warnings about the selected files that :func:`peer.files.offered.list_path` has
+    logged."""
 
     @property
     def size(self) -> int:
@@ -89,57 +96,10 @@ class Listing:
     def count(self) -> int:
         return len(self.files) + len(self.directories) + len(self.links)
 
-
-def list_path(
-    path: str | os.PathLike[str],
-    follow_links: bool,
-    selection: Selection | None,
-    errors: dict[str, P2PError] | None = None,
-) -> Listing:
-    """List ``path`` as :func:`walk` does, and log warnings about likely mistakes. Raises
-    :class:`BadRequest` also for patterns on a single file, and if the selection leaves nothing."""
-    found = walk(path, follow_links, selection, errors)
-    for place in found.incomplete:
-        _log.warning("%s is an incomplete fetch; it is not shared", place)
-    if selection is not None:
-        found.warnings = [*warnings_of(found, selection)]
-        for warning in found.warnings:
-            _log.warning("warning: %s", warning)
-        if not errors:
-            _check_selected(found, selection)
-    return found
-
-
-def warnings_of(found: Listing, selection: Selection) -> Iterator[str]:
-    """Yield a warning for each likely mistake in what is selected."""
-    yield from mistakes.patterns_from_outside(found.top, selection.include + selection.exclude)
-    shown = 0
-    for path in sorted(found.suspects - {""}):
-        below = f"{path}/"
-        if path in found.files or any(one.startswith(below) for one in found.files):
-            yield (
-                f"{found.top}/{path} is {mistakes.described(path)}, and is among the files to "
-                f"publish. {mistakes.cure(path)}"
-            )
-            shown += 1
-            if shown == SUSPECTS_SHOWN_MAX:
-                return
-
-
-def _check_selected(found: Listing, selection: Selection) -> None:
-    if found.kind is Kind.FILE and selection.has_patterns:
-        raise BadRequest(
-            f"{found.top} is a single file; --include and --exclude select files of a directory"
-        )
-    if found.links or any(path.rpartition("/")[2] != IGNORE_FILE for path in found.files):
-        return
-    if found.left_out or selection.include:
-        given = [f"--include {one!r}" for one in selection.include]
-        given += [f"--exclude {one!r}" for one in selection.exclude]
-        raise BadRequest(
-            f"no file of {found.top} is left by {', '.join(given) or IGNORE_FILE}; nothing was "
-            f"published. Check the patterns{f', also those of {IGNORE_FILE}' * bool(given)}"
-        )
+    def anew(self) -> Listing:
+        """Return a listing with the same terms, and without entries."""
+        terms = self.top, self.follow_links, self.selection
+        return Listing(*terms, protects=self.protects, from_outside=self.from_outside)
 
 
 def walk(
@@ -147,16 +107,33 @@ def walk(
     follow_links: bool,
     selection: Selection | None,
     errors: dict[str, P2PError] | None = None,
+    *,
+    protects: bool = True,
 ) -> Listing:
     """List ``path``, a file or a directory. If ``path`` itself is a link, it is followed.
 
     ``follow_links`` replaces links inside a directory by their targets. Without a ``selection``
     everything is listed, whatever ``.p2pignore`` says. Raises :class:`BadRequest` for what a
     manifest cannot hold, and :class:`LocalError` for what cannot be read. If ``errors`` is given,
-    it gets those of the entries below the top instead, by their paths.
+    it gets those of the entries below the top instead, by their paths. Without ``protects``, only
+    the patterns of the selection count.
     """
     top = absolute(path)  # it is read again later, when the working directory may be another one
     found = Listing(top, follow_links, selection)
+    if selection is not None and protects:
+        found.protects, found.from_outside = True, (*mistakes.from_outside(top, selection.exclude),)
+    return _filled(found, errors)
+
+
+def walk_again(listing: Listing) -> Listing:
+    """List the path of ``listing`` as it is now. Raises as :func:`walk`."""
+    found = listing.anew()
+    found.earlier = listing.files
+    return _filled(found, None)
+
+
+def _filled(found: Listing, errors: dict[str, P2PError] | None) -> Listing:
+    top = found.top
     try:
         first = listed_top(top)
         if isinstance(first, Directory):
@@ -191,6 +168,8 @@ class Directory(NamedTuple):
     """The device and inode of this directory and of those above it."""
     ignore_files: tuple[IgnoreFile, ...]
     """The ``.p2pignore`` files that apply to this directory, the nearest first."""
+    protection: Protected | None = None
+    """Why it is protected. It is read all the same if the user has named an entry in it."""
 
 
 class DirEntry(Protocol):
@@ -266,7 +245,7 @@ def _read(
 
 def entered(found: Listing, directory: Directory) -> Directory:
     """Return ``directory`` with its own ignore file. Raises as :class:`IgnoreFile`."""
-    inside, place, _, ignore_files = directory
+    inside, place, ignore_files = directory.inside, directory.place, directory.ignore_files
     found.entered.append(place)
     if found.selection is None or not os.path.lexists(f"{place}/{IGNORE_FILE}"):
         return directory
@@ -282,10 +261,10 @@ def listed(
 ) -> ListedFile | Symlink | Directory | None:
     """Return what an entry of an :func:`entered` directory is, or None if it is left out. Raises
     the errors of :func:`walk`, and :class:`OSError`."""
-    inside, _, above, ignore_files = directory
+    inside, _, above, ignore_files, _ = directory
     top, follow_links, selection = found.top, found.follow_links, found.selection
-    if entry.name in mistakes.SIGNS:
-        found.suspects.add(mistakes.suspect(inside, entry.name))
+    if entry.name in mistakes.ENVIRONMENT_MARKS:
+        found.environments.add(inside)
     filters = selection if selection and (ignore_files or selection.has_patterns) else None
     if filters and not _is_selected(inside, entry, filters, ignore_files, follow_links):
         found.left_out += 1
@@ -293,12 +272,20 @@ def listed(
     if is_left_by_fetch(entry.path, entry.name):
         found.incomplete.append(entry.path)
         return None
-    path, is_link = _inside(inside, entry), entry.is_symlink()
+    path, is_link, protection = _inside(inside, entry), entry.is_symlink(), None
+    if found.protects:
+        for pattern in found.from_outside:
+            if pattern.means(path) and pattern.is_wrong():
+                raise MistypedExclusion(f"--exclude {pattern}; nothing was shared")
+        protection = _protection(found, directory, path, entry)
+        if protection is not None and _stays(found, directory, path, entry, protection):
+            return None
     if is_link and not follow_links:
         return _link(top, path, entry.path)
     status = _follow(top, path, entry.path) if is_link else entry.stat()
     if stat.S_ISREG(status.st_mode):
-        return _file(entry.path, status, linked=is_link)
+        file = _file(entry.path, status, linked=is_link)
+        return None if found.protects and _stays_for_keys(found, path, file) else file
     if not stat.S_ISDIR(status.st_mode):
         raise BadRequest(
             f"{entry.path} is {type_name(status.st_mode)}; it cannot be shared"
@@ -307,7 +294,72 @@ def listed(
     identity = (status.st_dev, status.st_ino)
     if identity in above:
         raise BadRequest(f"{entry.path} leads back to a directory above it{_cure_above(top, path)}")
-    return Directory(path, entry.path, above | {identity}, ignore_files)
+    return Directory(path, entry.path, above | {identity}, ignore_files, protection)
+
+
+def _protection(found: Listing, parent: Directory, path: str, entry: DirEntry) -> Protected | None:
+    """Return why an entry is protected, unless the user has named it."""
+    is_directory, why = _is_directory(entry, found.follow_links), parent.protection
+    is_known_by_name = False
+    if why is None and entry.name[0] == ".":
+        why = protected.by_name(entry.name, is_directory=is_directory)
+        is_known_by_name = why is not None
+    if why is None and is_directory and protected.is_key_directory(entry.path):
+        why = Protected.KEYS
+    if why is None and found.follow_links and entry.is_symlink():
+        why = protected.behind_link(entry.path, found.top, is_directory=is_directory)
+    assert found.selection is not None
+    return None if why is None or found.selection.names(path, anywhere=is_known_by_name) else why
+
+
+def _stays(found: Listing, parent: Directory, path: str, entry: DirEntry, why: Protected) -> bool:
+    """Return whether a protected entry is left out as a whole, and note that."""
+    assert found.selection is not None
+    is_directory = _is_directory(entry, found.follow_links)
+    if is_directory and found.selection.names_below(path):
+        return False
+    if not is_directory or _has_selected(found, parent._replace(inside=path, place=entry.path)):
+        found.protected[path] = why
+        if why is Protected.CREDENTIALS and parent.protection is None:
+            found.credentials.add(path)
+    return True
+
+
+def _has_selected(found: Listing, first: Directory) -> bool:
+    """Return whether the patterns take a file below a directory, or that is unknown."""
+    assert found.selection is not None
+    stack, apart = [first], found.anew()
+    try:
+        while stack:
+            directory = entered(apart, stack.pop())
+            inside, rules = directory.inside, directory.ignore_files
+            with os.scandir(directory.place) as entries:
+                for one in entries:
+                    if _is_selected(inside, one, found.selection, rules, False):
+                        if not _is_directory(one, False):
+                            return True
+                        below = f"{inside}/{one.name}"
+                        stack.append(directory._replace(inside=below, place=one.path))
+    except (OSError, P2PError):
+        return True
+    return False
+
+
+def _stays_for_keys(found: Listing, path: str, file: ListedFile) -> bool:
+    """Return whether a file is left out because it holds keys, and note that."""
+    assert found.selection is not None
+    if found.earlier.get(path) == file or not protected.is_key_file(
+        file.source.path, file.source.size
+    ):
+        return False
+    if found.selection.names(path):
+        return False
+    found.protected[path] = Protected.KEYS
+    return True
+
+
+def _is_directory(entry: DirEntry, follow_links: bool) -> bool:
+    return follow_links and os.path.isdir(entry.path) if entry.is_symlink() else entry.is_dir()
 
 
 def _is_selected(
@@ -318,10 +370,7 @@ def _is_selected(
     follow_links: bool,
 ) -> bool:
     path = f"{parent}/{entry.name}" if parent else entry.name
-    is_directory = (
-        follow_links and os.path.isdir(entry.path) if entry.is_symlink() else entry.is_dir()
-    )
-    return is_chosen(path, is_directory, selection, ignore_files)
+    return is_chosen(path, _is_directory(entry, follow_links), selection, ignore_files)
 
 
 def is_chosen(
@@ -379,10 +428,9 @@ def _link(top: str, path: str, place: str) -> Symlink:
 
 
 def _cure_above(top: str, path: str) -> str:
-    """Return advice to append to an error if ``path`` lies in Git data or a virtual environment, or
-    else ""."""
-    if above := mistakes.suspect_above(top, path):
-        return f". {above} is {mistakes.described(above)}. {mistakes.cure(above)}"
+    """Return advice to append to an error if ``path`` lies in a virtual environment, or else ""."""
+    if above := mistakes.environment_above(top, path):
+        return f". {above} is a virtual environment. {mistakes.cure(above)}"
     return ""
 
 

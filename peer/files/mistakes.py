@@ -1,41 +1,31 @@
-"""Recognises what is usually published by mistake, such as Git data, and says how to leave it
-out."""
+"""Recognises likely mistakes, such as a virtual environment or a pattern that a shell has
+completed, and says how to mend them."""
 
 from __future__ import annotations
 
 import glob
 import os
 import shlex
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from functools import partial
 from pathlib import Path, PurePosixPath
 from typing import Final
 from unicodedata import normalize
 
+from peer.content.file_filter import compile_patterns, pattern_for
+from tracker_raft.errors import BadRequest
+
 IGNORE_FILE: Final = ".p2pignore"
-GIT: Final = ".git"
-ENVIRONMENT_MARKS: Final = ("pyvenv.cfg", "conda-meta")
+ENVIRONMENT_MARKS: Final = frozenset({"pyvenv.cfg", "conda-meta"})
 """The names whose presence marks a directory as a virtual environment."""
-SIGNS: Final = frozenset({GIT, *ENVIRONMENT_MARKS})
 
 
-def suspect(parent: str, name: str) -> str:
-    """Return the path of the Git data or virtual environment that the entry ``name``, one of
-    :data:`SIGNS`, reveals. It is empty for the whole tree."""
-    return str(PurePosixPath(parent, name)) if name == GIT else parent
-
-
-def suspect_above(top: str, path: str) -> str:
-    """Return the outermost repository data or environment below ``top`` that holds ``path``, or
-    empty."""
+def environment_above(top: str, path: str) -> str:
+    """Return the outermost virtual environment below ``top`` that holds ``path``, or empty."""
     for above in reversed(PurePosixPath(path).parents[:-1]):
-        marks = (Path(top, above, mark) for mark in ENVIRONMENT_MARKS)
-        if above.name == GIT or any(map(os.path.lexists, marks)):
+        if any(os.path.lexists(Path(top, above, mark)) for mark in ENVIRONMENT_MARKS):
             return str(above)
     return ""
-
-
-def described(path: str) -> str:
-    return "the data of a Git repository" if Path(path).name == GIT else "a virtual environment"
 
 
 def cure(path: str) -> str:
@@ -45,19 +35,59 @@ def cure(path: str) -> str:
     return f"Leave it out with --exclude {shlex.quote(pattern)}, or name it in {IGNORE_FILE}"
 
 
-def patterns_from_outside(top: str, patterns: Sequence[str]) -> Iterator[str]:
-    """Yield a warning for each pattern that is a path from the working directory, as a shell
-    completes it, instead of from ``top``."""
+class MistypedExclusion(BadRequest):
+    """An ``exclude`` pattern misses the entry that it was meant for. A repeat needs the pattern
+    that the message gives."""
+
+
+class FromOutside:
+    """A ``pattern`` that can be read as a path from the working directory into ``top``, as a shell
+    completes it. It is then ``meant`` as another pattern."""
+
+    def __init__(self, top: str, pattern: str, meant: str) -> None:
+        self._top, self._pattern, self._meant = top, pattern, meant
+        self.means = compile_patterns([meant]).fullmatch
+        """Tells whether the meant pattern matches a path."""
+        self._is_right = False
+
+    def is_wrong(self) -> bool:
+        """Return whether only the meant pattern matches something."""
+        self._is_right = self._is_right or self._matches(self._pattern)
+        return not self._is_right and self._matches(self._meant)
+
+    def _matches(self, pattern: str) -> bool:
+        forms = {pattern, normalize("NFC", pattern), normalize("NFD", pattern)}
+        find = partial(glob.iglob, root_dir=self._top, recursive=True, include_hidden=True)
+        return any(any(find(one.lstrip("/"))) for one in forms)
+
+    def __str__(self) -> str:
+        return (
+            f"{self._pattern!r} matches nothing: patterns begin inside {self._top}"
+            f"{', and brackets are wildcards' * ('[' in self._pattern)}. Write "
+            f"{shlex.quote(self._meant)}"
+        )
+
+
+def from_outside(top: str, patterns: Sequence[str]) -> Iterator[FromOutside]:
+    """Yield those of ``patterns`` that mean something else as paths: from the working directory, or
+    with brackets in their names."""
     for pattern in patterns:
-        if "/" not in pattern.rstrip("/") or not _exists(pattern):
-            continue
-        place = Path(os.path.abspath(pattern))  # noqa: PTH100 links stay as they are
-        if Path(top) in place.parents and not _exists(pattern, below=f"{top}/"):
-            meant = shlex.quote(f"/{place.relative_to(top)}")
-            yield f"{pattern!r} matches nothing: patterns begin inside {top}. Write {meant}"
+        inside = _inside(top, pattern) if "/" in pattern.rstrip("/") else None
+        if inside is not None and inside != Path(pattern.lstrip("/")):
+            yield FromOutside(top, pattern, f"/{inside}")
+        if "[" in pattern:
+            yield FromOutside(top, pattern, pattern_for(str(inside or pattern.strip("/"))))
 
 
-def _exists(path: str, below: str = "") -> bool:
-    """Return whether ``path`` exists as it is written, or with its accents in either form."""
-    forms = {path, normalize("NFC", path), normalize("NFD", path)}
-    return any(os.path.lexists(below + one) for one in forms)
+def _inside(top: str, path: str) -> Path | None:
+    place = Path(os.path.expanduser(path)).absolute()  # noqa: PTH111 it never raises
+    real = Path(os.path.realpath(place.parent), place.name)
+    for one, home in (place, Path(top)), (real, Path(os.path.realpath(top))):
+        if home in one.parents:
+            return one.relative_to(home)
+    return None
+
+
+def any_file(paths: Iterable[str]) -> bool:
+    """Return whether one of ``paths`` is more than a list of what to leave out."""
+    return any(path.rpartition("/")[2] != IGNORE_FILE for path in paths)

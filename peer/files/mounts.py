@@ -10,7 +10,9 @@ import struct
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
+from functools import lru_cache
 from pathlib import Path
+from typing import NamedTuple
 
 from tracker_raft.errors import LocalError, Unavailable
 from tracker_raft.support.system.late_imports import LATE_IMPORT
@@ -27,6 +29,18 @@ _GET_FLAGS = 2 << 30 | struct.calcsize("l") << 16 | ord("f") << 8 | 1
 _ESCAPED = re.compile(rb"\\([0-7]{3})")
 
 
+class Mount(NamedTuple):
+    """One mount, which shows the directory ``root`` of a file system at ``point``."""
+
+    id: int
+    parent: int
+    """The id of the mount that has ``point``."""
+    root: str
+    point: str
+    kind: str
+    source: str
+
+
 def mount_points() -> frozenset[bytes]:
     """Return all mount points of this process, including single files. The set is empty if the
     system does not list them."""
@@ -35,26 +49,44 @@ def mount_points() -> frozenset[bytes]:
 
 def _mounts() -> dict[bytes, bytes]:
     """Return the file system type at each mount point."""
+    return {os.fsencode(one.point): os.fsencode(one.kind) for one in mount_table()}
+
+
+def mount_table() -> tuple[Mount, ...]:
+    """Return the mounts of this process, or none if the system does not list them."""
     try:
-        lines = MOUNTS.read_bytes().splitlines()
+        return _parsed(MOUNTS.read_bytes())
     except OSError:
-        return {} if sys.platform == "linux" else _mounts_without_proc()
-    found: dict[bytes, bytes] = {}
-    for line in lines:
-        fields, _, rest = line.partition(b" - ")
+        return () if sys.platform == "linux" else _mounts_without_proc()
+
+
+@lru_cache(maxsize=1)
+def _parsed(table: bytes) -> tuple[Mount, ...]:
+    found = []
+    for line in table.splitlines():
+        first, _, rest = line.partition(b" - ")
         if rest:
-            found[_unescape(fields.split(b" ")[4])] = rest.partition(b" ")[0]
-    return found
+            number, parent, _, root, point = first.split(b" ")[:5]
+            kind, source = (*rest.split(b" "), b"")[:2]
+            texts = root.removesuffix(b"//deleted"), point, kind, source
+            found.append(Mount(int(number), int(parent), *map(_unescape, texts)))
+    return tuple(found)
 
 
-def _mounts_without_proc() -> dict[bytes, bytes]:
+def _mounts_without_proc() -> tuple[Mount, ...]:
     with LATE_IMPORT:
         import psutil  # slow to import
     try:
         mounts = psutil.disk_partitions(all=True)
     except OSError:
-        return {}
-    return {os.fsencode(one.mountpoint): os.fsencode(one.fstype) for one in mounts}
+        return ()
+    numbers = {Path(one.mountpoint): number for number, one in enumerate(mounts)}
+    found = []
+    for number, one in enumerate(mounts):
+        above = (numbers[x] for x in Path(one.mountpoint).parents if x in numbers)
+        source = "" if one.device.startswith("/dev/") else one.device  # disks get new numbers
+        found.append(Mount(number, next(above, number), "/", one.mountpoint, one.fstype, source))
+    return tuple(found)
 
 
 def keeps_modes(path: str) -> bool:
@@ -121,8 +153,8 @@ class KnownMount:
             raise
 
 
-def _unescape(text: bytes) -> bytes:
-    return _ESCAPED.sub(lambda found: bytes([int(found[1], 8)]), text)
+def _unescape(text: bytes) -> str:
+    return os.fsdecode(_ESCAPED.sub(lambda found: bytes([int(found[1], 8)]), text))
 
 
 def is_mount_point(path: Path) -> bool:

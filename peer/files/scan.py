@@ -27,11 +27,13 @@ from peer.content.manifest import (
 from peer.files import hash_cache
 from peer.files.hash_cache import CONTENT_BYTES_MIN, HashCache
 from peer.files.holes import is_hole, zero_hash
-from peer.files.listing import Listing, absolute, list_path
+from peer.files.listing import Listing, absolute
+from peer.files.offered import list_path
 from peer.files.scanned import HashProgress as HashProgress
 from peer.files.scanned import Scanned as Scanned
 from peer.files.scanned import SourceFile as SourceFile
 from peer.files.shareable import check_manifest_size
+from peer.files.writers import Writers
 from peer.support.file_buffer import file_buffer
 from peer.tasks.parallel import in_parallel
 from tracker_raft.errors import BadRequest, LocalError
@@ -70,7 +72,8 @@ def scan(
     files that cannot be read or that change meanwhile.
     """
     found = list_path(path, follow_links, None)
-    return _manifest_of(found, piece_bytes, progress, threads, cache, rehash, known)
+    terms = piece_bytes, progress, threads, cache, rehash, known
+    return _manifest_of(found, *terms, is_offered=cache is not None)
 
 
 def scan_without_times(path: Path, piece_bytes: int | None, progress: HashProgress) -> Scanned:
@@ -80,7 +83,7 @@ def scan_without_times(path: Path, piece_bytes: int | None, progress: HashProgre
     for name, file in found.files.items():
         source = _Untimed(file.source.path, file.source.size, None, linked=file.source.linked)
         found.files[name] = file._replace(source=source)
-    scanned = _manifest_of(found, piece_bytes, progress, None, None, False)
+    scanned = _manifest_of(found, piece_bytes, progress, None, None, False, is_offered=False)
     sources = (SourceFile(one.path, one.size, None, linked=one.linked) for one in scanned.sources)
     return Scanned(scanned.manifest, tuple(sources))
 
@@ -143,6 +146,8 @@ def _manifest_of(
     rehash: bool,
     known: KnownHashes | None = None,
     failed: dict[str, str] | None = None,
+    *,
+    is_offered: bool = True,
 ) -> Scanned:
     names = sorted(found.files, key=str.encode)
     each = [found.files[name] for name in names]
@@ -150,7 +155,9 @@ def _manifest_of(
     if piece_bytes is None:
         piece_bytes = piece_bytes_for(max((source.size for source in sources), default=0))
     check_manifest_size(names, sources, found.directories, found.links, piece_bytes)
-    hasher = _Hasher(sources, piece_bytes, progress, goes_on=failed is not None)
+    hasher = _Hasher(
+        sources, piece_bytes, progress, goes_on=failed is not None, is_offered=is_offered
+    )
     threads = threads or os.cpu_count() or 1
     if known is not None:
         recalled = (known(name, found.files[name].stamps, piece_bytes) for name in names)
@@ -162,7 +169,8 @@ def _manifest_of(
         stamps = [file.stamps for file in each]
         hashes = hasher.run(threads, map(remembered.find, names, stamps))
         rows = enumerate(zip(names, stamps, hashes, strict=True))
-        cache.keep(found.top, remembered, (row for at, row in rows if at not in hasher.failed))
+        sure = (row for at, row in rows if not (at in hasher.failed or sources[at].is_unproven))
+        cache.keep(found.top, remembered, sure)
     if failed is not None and hasher.failed:
         failed.update((names[at], why) for at, why in hasher.failed.items())
         good = [at for at in range(len(names)) if at not in hasher.failed]
@@ -190,7 +198,7 @@ class _Slice:
 
 class _Hasher:
     """Hashes the pieces of ``sources``. Used once. With ``goes_on``, a file's error only enters
-    :attr:`failed`."""
+    :attr:`failed`. With ``is_offered``, the files that have writers are marked."""
 
     def __init__(
         self,
@@ -199,9 +207,10 @@ class _Hasher:
         progress: HashProgress | None,
         *,
         goes_on: bool = False,
+        is_offered: bool = False,
     ) -> None:
         self.failed: dict[int, str] = {}
-        self._goes_on = goes_on
+        self._goes_on, self._writers = goes_on, Writers() if is_offered else None
         self._sources = sources
         self._piece_bytes = piece_bytes
         self._progress = progress
@@ -270,6 +279,8 @@ class _Hasher:
         try:
             fd = os.open(source.path, source.flags)
             try:
+                if self._writers is not None:
+                    self._writers.note(source, fd)
                 end = part.offset + part.size
                 sparse = False
                 if part.size > self._piece_bytes:  # for one piece the check after it is as good

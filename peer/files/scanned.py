@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable
+from dataclasses import field
 
 from peer.content.manifest import Manifest
 from peer.files.hash_cache import stamps_of
@@ -29,6 +30,10 @@ class SourceFile:
     (:func:`peer.files.hash_cache.stamps_of`). If it is None, the first :meth:`check` sets it."""
     linked: bool = False
     """Whether the file was reached through a symbolic link when it was shared."""
+    was_open: bool = field(default=False, compare=False)
+    """Whether a program had the file open for writing when it was hashed."""
+    is_unproven: bool = field(default=False, compare=False)
+    """Whether a memory mapping may change its bytes under these stamps (:mod:`.writers`)."""
 
     @property
     def flags(self) -> int:

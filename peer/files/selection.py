@@ -5,14 +5,23 @@ The patterns are those of :mod:`peer.content.file_filter`. ``exclude`` wins over
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import re
+from collections.abc import Iterator, Sequence
+from typing import Final
+from unicodedata import normalize
 
 from peer.content.file_filter import Patterns, compile_patterns
+
+_ESCAPED: Final = re.compile(r"\[([*?\[])\]")
+_WILDCARD: Final = re.compile(r"[*?]|\[.+\]")
 
 
 class Selection:
     """The ``include`` and ``exclude`` patterns that choose the entries of a directory. A string
     counts as one pattern. Raises :class:`BadRequest` for invalid patterns."""
+
+    is_lasting = False
+    """Whether it serves a share that publishes again and again, while nobody looks."""
 
     def __init__(
         self, include: str | Sequence[str] = (), exclude: str | Sequence[str] = ()
@@ -22,6 +31,9 @@ class Selection:
         self._is_included = compile_patterns(self.include).fullmatch
         self._is_excluded = compile_patterns(self.exclude).fullmatch
         self._entered: dict[int, Patterns] = {}
+        literal = dict(_literal(self.include))
+        self._named = {*literal.values()}
+        self._named_anywhere = {path for one, path in literal.items() if "/" not in one.rstrip("/")}
 
     @property
     def has_patterns(self) -> bool:
@@ -40,6 +52,25 @@ class Selection:
             starts = [_start(pattern, depth) for pattern in self.include]
             self._entered[depth] = compile_patterns(starts or ["**"])
         return bool(self._entered[depth].fullmatch(directory))
+
+    def names(self, path: str, *, anywhere: bool = False) -> bool:
+        """Return whether an ``include`` pattern without wildcards spells this very path. With
+        ``anywhere``, its last name is enough."""
+        path = normalize("NFC", path)
+        return path in self._named or (anywhere and path.rpartition("/")[2] in self._named_anywhere)
+
+    def names_below(self, directory: str) -> bool:
+        """Return whether such a pattern spells a path inside ``directory``."""
+        below = normalize("NFC", f"{directory}/")
+        return any(one.startswith(below) for one in self._named)
+
+
+def _literal(patterns: Sequence[str]) -> Iterator[tuple[str, str]]:
+    """Yield each pattern without wildcards, and the path that it spells."""
+    for pattern in patterns:
+        if not _WILDCARD.search(_ESCAPED.sub("_", pattern)):
+            segments = _ESCAPED.sub(r"\1", normalize("NFC", pattern)).split("/")
+            yield pattern, "/".join(one for one in segments if one not in ("", "."))
 
 
 def _start(pattern: str, depth: int) -> str:

@@ -64,7 +64,7 @@ def push(
         include: Take only the matching files of a directory. One pattern or a list, such as
             ``"*.json"``.
         exclude: Leave out the matching files, in addition to those that ``.p2pignore`` names.
-        allow_empty: Let a directory without files replace a placed version.
+        allow_empty: Let a directory without files replace a version that has some.
         anew: Push these files even though a later push has overtaken them.
         ask_hosts: Push even if the hosts are expected to refuse the signer, and let them decide.
         wait: Also wait until the hosts of each placement that the push moved run the version.

@@ -108,6 +108,14 @@ def test_a_share_ends_when_a_copy_is_served_elsewhere(trackers: str, tmp_path: P
             assert get.wait(60) == 0
 
 
+def test_a_share_that_is_stopped_before_its_copies_exist_fails(trackers, tmp_path) -> None:
+    (source := tmp_path / "source").write_text("the only copy")
+    with running(trackers, "share", source, "--name", "n", "--copies", 1, "--json") as share:
+        line(share)
+        share.send_signal(signal.SIGTERM)
+        assert share.wait(60) == 130
+
+
 def test_each_file_of_a_directory_gets_a_name(trackers: str, tmp_path: Path) -> None:
     """Broken: many files can be published at once from Python only."""
     place, copy = tmp_path / "d", tmp_path / "copy"

@@ -41,7 +41,8 @@ RARE_OPTIONS: Final = {
     "publish": _CLUSTER,
     "push": f"--follow-links --rehash --allow-empty --anew --ask-hosts --remove --expect --on "
     f"--replace {_SERVING} {_CLUSTER}",
-    "share": f"--meta --prefix --advertise --follow-links --rehash {_TUNING} {_CLUSTER}",
+    "share": "--meta --prefix --advertise --follow-links --rehash --log --allow-empty "
+    f"{_TUNING} {_CLUSTER}",
     "up": "--authorities --secure --election-timeout --log-format",
 }
 """The options that ``--help`` names but does not explain, for each command that has many."""

@@ -141,7 +141,9 @@ SILENT_S = 10.0
 @click.option("--rehash", is_flag=True, help="Hash every file again, ignoring the hash cache.")
 @selection_options
 @click.option(
-    "--allow-empty", is_flag=True, help="Let a directory without files replace a placed version."
+    "--allow-empty",
+    is_flag=True,
+    help="Let a directory without files replace a version that has some.",
 )
 @click.option(
     "--anew", is_flag=True, help="Treat this as a new push, not as a retry of an older one."
@@ -385,6 +387,7 @@ def _as_json(pushed: Pushed) -> dict[str, Any]:
         "advice": pushed.advice,
         "unchecked": [one.peer for one in pushed.unchecked],
         "inherited": pushed.inherited,
+        "left_out": pushed.left_out,
     }
 
 

@@ -4,13 +4,16 @@ in vain."""
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
-from typing import Final, NamedTuple
+from functools import partial
+from typing import NamedTuple
 
 from peer.content.manifest import Manifest
 from peer.files.listing import Listing
-from peer.files.mistakes import IGNORE_FILE
+from peer.files.mistakes import any_file
+from peer.files.offered import has_files
+from peer.files.scan import hashed
 from peer.fleet.pushing.decisions import (
     NAMED_MAX,
     all_refuse_strangers,
@@ -21,26 +24,21 @@ from peer.fleet.pushing.edits import files_of
 from peer.fleet.pushing.interfaces import PushingPeer
 from peer.fleet.pushing.request import NotPushed, PushRequest
 from peer.fleet.pushing.restarts import expected
+from peer.transfer.announce.sources import emptying, served_manifest
 from tracker_raft.client import AgentRecord, TrackerClient
-from tracker_raft.errors import NotFound, Unavailable
+from tracker_raft.errors import NotFound
 from tracker_raft.fleet.protocol.placements import RolloutState
-from tracker_raft.protocol.commands import FileRecord
 from tracker_raft.support.output.units import size
-
-MANIFEST_S: Final = 5.0
 
 _log = logging.getLogger(__name__)
 
 
-def _any_file(paths: Iterable[str]) -> bool:
-    return any(path.rpartition("/")[2] != IGNORE_FILE for path in paths)
-
-
 def check_empty(peer: PushingPeer, request: PushRequest, listing: Listing) -> None:
-    """Refuse to replace a placed version by a directory without files, unless the request allows
-    it. A volume that is not mounted looks like such a directory."""
-    if not _any_file(listing.files):
-        _require_allowed(peer, request, f"{listing.top} has no files")
+    """Refuse to replace a version with files by a directory without, unless the request allows it.
+    A volume that is not mounted looks like such a directory."""
+    if not has_files(listing):
+        own = hashed(listing, False, None).manifest.id
+        _require_allowed(peer, request, _moved(request), f"{listing.top} has no files", own)
         _log.warning(
             "%s has no files, so this version of %s is empty", listing.top, request.bare_name
         )
@@ -51,44 +49,31 @@ def check_emptied(
 ) -> None:
     """The same for a job, which makes ``new`` of ``base``. ``listing`` is None if it has no
     PATH."""
-    if listing is not None and not _any_file(listing.files):
+    if not any_file(one.path for one in new.files):
+        _require_allowed(peer, request, _moved(request), "the push leaves no files", new.id)
+    if listing is not None and not any_file(listing.files):
         if files_of(base).keys() - files_of(new).keys():
-            _require_allowed(peer, request, f"{listing.top} has no files for the removed ones")
+            cause = f"{listing.top} has no files for the removed ones"
+            _require_allowed(peer, request, _placed(peer.client, request), cause)
         _log.warning("%s has no files, so the push adds none", listing.top)
-    elif not _any_file(one.path for one in new.files):
-        _require_allowed(peer, request, "the push leaves no files")
 
 
-def _require_allowed(peer: PushingPeer, request: PushRequest, cause: str) -> None:
-    for reference, record in () if request.allow_empty else _replaced(peer.client, request):
-        if _has_files(peer, record):
-            raise NotPushed(
-                f"{cause}, and would replace v{record.version} ({size(record.size)}) on the hosts "
-                f"where {reference} is placed; nothing was published. Is a volume not mounted? To "
-                f"empty it on purpose, use --allow-empty (allow_empty=True)"
-            )
+def _require_allowed(
+    peer: PushingPeer, request: PushRequest, references: Iterable[str], cause: str, own: bytes = b""
+) -> None:
+    moved = () if request.allow_empty else sorted(references)
+    if why := emptying(peer.client, partial(served_manifest, peer), moved, cause, own):
+        raise NotPushed(why)
 
 
-def _replaced(client: TrackerClient, request: PushRequest) -> Iterator[tuple[str, FileRecord]]:
-    """The placed references that the push would move, each with its version."""
-    for reference in _placed(client, request):
-        with suppress(NotFound):  # it was placed before its first push
-            yield reference, client.lookup(reference)
+def _moved(request: PushRequest) -> set[str]:
+    """Return the references that the push would move."""
+    tagged = {f"{request.bare_name}@{tag}" for tag in request.tags}
+    return tagged - {request.name} if "@" in request.name else {request.name, *tagged}
 
 
 def _placed(client: TrackerClient, request: PushRequest) -> list[str]:
-    moved = {request.name, *(f"{request.bare_name}@{tag}" for tag in request.tags)}
-    if "@" in request.name:
-        moved.remove(request.name)
-    return sorted(moved & {one.name for one in client.placements(request.bare_name)})
-
-
-def _has_files(peer: PushingPeer, record: FileRecord) -> bool:
-    """Return whether the version has any files. If that cannot be found out, return True."""
-    try:
-        return bool(record.size or peer.list_files(record.content, deadline_s=MANIFEST_S).files)
-    except Unavailable:
-        return True
+    return sorted(_moved(request) & {one.name for one in client.placements(request.bare_name)})
 
 
 class Refusal(NamedTuple):

@@ -7,6 +7,7 @@ from typing import BinaryIO, Protocol
 
 from peer.content.manifest import Manifest
 from peer.fetching.sources import Sources
+from peer.trackers import Trackers
 from peer.transfer.download.request import Resolved
 from tracker_raft.client import TrackerClient
 from tracker_raft.settings import Settings
@@ -17,6 +18,7 @@ class PushingPeer(Protocol):
 
     settings: Settings
     sources: Sources
+    trackers: Trackers
 
     @property
     def client(self) -> TrackerClient: ...

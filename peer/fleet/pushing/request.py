@@ -68,6 +68,8 @@ class Pushed(AsJson):
             Their agents or the trackers are older than release 0.8.0.
         inherited: The number of files from the base that were not hashed again, and keep their
             date.
+        left_out: The paths of the keys, credentials and version control data in the directory
+            that were not published.
     """
 
     record: FileRecord
@@ -83,6 +85,7 @@ class Pushed(AsJson):
     advice: str = ""
     unchecked: tuple[RolloutHost, ...] = ()
     inherited: int = 0
+    left_out: tuple[str, ...] = field(default=(), kw_only=True)
 
     @property
     def version(self) -> int:

@@ -17,7 +17,7 @@ from typing import Any, Final, Protocol, TypeVar
 from peer.content.manifest import Manifest, content_id
 from peer.fetching.cancelling import cancellable, reading_until
 from peer.files.changes import change_since, was_written_to
-from peer.files.listing import Listing, list_path
+from peer.files.listing import Listing
 from peer.files.records import note_shared
 from peer.files.scan import HashProgress, Scanned, hashed
 from peer.fleet.agent_socket.connection import AgentFailed, OptionalAgent
@@ -62,6 +62,7 @@ from peer.tasks import Cancel
 from peer.tasks.foreign import interrupted_after
 from peer.trackers import is_outage
 from peer.transfer.announce.publishing import check_holds, version_meant
+from peer.transfer.announce.sources import listed_beside
 from peer.transfer.download import time_limits
 from peer.transfer.download.downloader import Cancelled
 from tracker_raft.client import AgentRecord, Rollout, Undone
@@ -230,9 +231,9 @@ class Push:
             self._patiently(lambda: self._with_hosts(self._check_keep))
             # A version that exists keeps its signature.
             doubt = self._patiently(self._check_signer) if version is None else ""
-            listing = self._listing = self._listed or list_path(
-                request.path, request.follow_links, request.selection
-            )
+            terms = request.path, request.follow_links, request.selection
+            listing = self._listed or listed_beside(version, *terms, on_hashed)[0]
+            self._listing = listing
             note_shared(request.path)
             if request.base is None:
                 self._patiently(lambda: checks.check_empty(self._peer, request, listing))
@@ -288,6 +289,7 @@ class Push:
         is_large = record.size > REHASHED_BYTES_MAX
         inherited = self._based.inherited if self._based and is_large else 0
         advice = self._leave_base(sent)
+        pushed = replace(pushed, left_out=tuple(sorted(listing.protected)))
         return replace(pushed, advice=advice, unchecked=unchecked, inherited=inherited)
 
     def publish(self, file: NewFile, same: FileRecord | None = None) -> Pushed:

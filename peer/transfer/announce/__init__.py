@@ -2,6 +2,7 @@
 
 * :mod:`service`: the seeder, the lease and the file monitor together; read it first.
 * :mod:`publishing`: publishes names for served contents.
+* :mod:`sources`: compares a path with the versions of its name, before it is published.
 * :mod:`equal_copies`: serves a content that several shares hold.
 * :mod:`trackers`: asks for the peers of a content, and for the right to read it.
 * :mod:`place`: where this peer listens, and which address it announces.

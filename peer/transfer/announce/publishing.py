@@ -6,7 +6,7 @@ is withdrawn.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Hashable, Iterator, Mapping
+from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
 from dataclasses import field, replace
 from functools import partial
 from pathlib import Path
@@ -60,6 +60,8 @@ class Shared(AsyncClosing):
         record: The version that was shared. With ``watch``, it is the one that was published last.
         path: The file or directory that is served.
         address: The address to which other peers connect to fetch the content.
+        left_out: The paths of the keys, credentials and version control data in the directory
+            that are not published.
     """
 
     record: FileRecord
@@ -67,6 +69,7 @@ class Shared(AsyncClosing):
     address: Address
     _withdraw: Callable[[bytes], object] = field(repr=False, compare=False, default=lambda _: None)
     _serves: Callable[[bytes], bool] = field(repr=False, compare=False, default=lambda _: False)
+    left_out: tuple[str, ...] = field(default=(), kw_only=True, compare=False)
 
     @property
     def name(self) -> str:
@@ -108,6 +111,7 @@ class Shared(AsyncClosing):
             "size": self.record.size,
             "path": str(self.path),
             "address": str(self.address),
+            "left_out": [*self.left_out],
         }
 
     def __repr__(self) -> str:
@@ -115,7 +119,7 @@ class Shared(AsyncClosing):
 
     def __reduce__(self) -> tuple[Any, ...]:
         # In another process there is nothing to close.
-        return Shared, (self.record, self.path, self.address)
+        return partial(Shared, left_out=self.left_out), (self.record, self.path, self.address)
 
     def __enter__(self) -> Self:
         return self
@@ -125,11 +129,16 @@ class Shared(AsyncClosing):
 
 
 def shared_by(
-    serving: SharingService, holder: Hashable, record: FileRecord, path: Path, address: Address
+    serving: SharingService,
+    holder: Hashable,
+    record: FileRecord,
+    path: Path,
+    address: Address,
+    left_out: Iterable[str],
 ) -> Shared:
     """Return the share whose content ``serving`` serves for ``holder``."""
     release, holds = partial(serving.release, holder=holder), partial(serving.holds, holder=holder)
-    return Shared(record, path, address, release, holds)
+    return Shared(record, path, address, release, holds, left_out=tuple(sorted(left_out)))
 
 
 def version_meant(trackers: Trackers, name: str) -> FileRecord | None:

@@ -6,6 +6,8 @@
 * :mod:`.manifests` keeps the last manifest in that record.
 * :mod:`.own_name` publishes the next version, unless the name has become somebody else's.
 * :mod:`.left_out` leaves out what editors and the share itself write.
+* :mod:`.in_use` tells which files are half-written, and :mod:`.databases` which belong to SQLite.
+* :mod:`.known_disks` tells which directories are not on their disks.
 * :mod:`.tree` keeps the listing, and reads again what the system reports as changed.
 * :mod:`.hashes` makes the next manifest from the last one and the changed files.
 * :mod:`.versions` serves what is left of each version.

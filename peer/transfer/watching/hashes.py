@@ -18,6 +18,7 @@ from peer.files.changing_files import Hashed
 from peer.files.hash_cache import CONTENT_BYTES_MIN, Remembered, is_settled, stamps_of
 from peer.files.listing import ListedFile, Listing, SourceFile
 from peer.files.open_files import fill
+from peer.files.writers import Writers
 from peer.support.file_buffer import file_buffer
 from peer.transfer.watching.settling import EMPTY, Entry
 from tracker_raft.errors import LocalError
@@ -72,6 +73,7 @@ class Hashes:
         try:
             fd = os.open(source.path, source.flags)
             try:
+                Writers().note(source, fd)
                 while size < source.size and not stopped():
                     piece = buffer[: source.size - size]
                     fill(fd, piece, size)
@@ -155,7 +157,7 @@ class Hashes:
             sure = (
                 (entry.path, source.stamps, entry.hashes)
                 for entry, source in files
-                if source.stamps and entry.path not in self._unsure
+                if source.stamps and not source.is_unproven and entry.path not in self._unsure
             )
             cache.keep(self._top, Remembered({}, manifest.piece_bytes, time.time_ns()), sure)
 

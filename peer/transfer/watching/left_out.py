@@ -16,6 +16,7 @@ from typing import Final
 from peer.content.file_filter import compile_patterns
 from peer.files import hash_cache
 from peer.files.selection import Selection
+from peer.transfer.watching import databases
 
 EDITORS_FILES: Final = (
     *(".*.sw[a-p]", ".*.kate-swp", ".#*", "#*#"),  # Vim, Kate and Emacs
@@ -41,12 +42,20 @@ _LEFT_DIRECTORIES: Final = compile_patterns(DESKTOPS_DIRECTORIES)
 class WatchedSelection(Selection):
     """The selection ``given`` of the directory ``top``, without the files of editors and
     desktops, the output of this process, the hash cache and the directory ``records``. An
-    ``include`` pattern without wildcards wins over the lists of what desktops write."""
+    ``include`` pattern without wildcards wins over the lists of what desktops write. A live
+    share also leaves out the side files of SQLite."""
 
-    def __init__(self, given: Selection, top: Path, records: Path | None) -> None:
+    is_lasting = True
+
+    def __init__(
+        self, given: Selection, top: Path, records: Path | None, *, is_live: bool = False
+    ) -> None:
         super().__init__(given.include, given.exclude)
+        self._is_live = is_live
         literal = [one for one in given.include if not {*"*?["} & {*one}]
-        self._named = compile_patterns([one for one in literal if _DESKTOPS.fullmatch(one)])
+        self._named_desktops = compile_patterns(
+            [one for one in literal if _DESKTOPS.fullmatch(one)]
+        )
         self._named_parts = {part for one in literal for part in one.split("/")}
         cache = hash_cache.from_environment()
         self._top = _real(top)
@@ -70,10 +79,17 @@ class WatchedSelection(Selection):
         above, _, name = path.rpartition("/")
         if path in self.outputs or path in self._made or _EDITORS.fullmatch(name):
             return False
-        if _DESKTOPS.fullmatch(name) and not self._named.fullmatch(path):
+        if _DESKTOPS.fullmatch(name) and not self._named_desktops.fullmatch(path):
             return False
         is_cached = name.endswith(hash_cache.SUFFIX) and self._leads_to(above, self._cache)
-        return not is_cached and super().takes(path)
+        return not is_cached and super().takes(path) and not self.is_side_file(path)
+
+    def is_side_file(self, path: str) -> bool:
+        """Return whether ``path`` is left out because SQLite keeps it beside a database."""
+        try:
+            return self._is_live and databases.is_side_file(f"{self._top}/{path}")
+        except OSError:
+            return True
 
     def enters(self, directory: str) -> bool:
         name = directory.rpartition("/")[2]

@@ -14,15 +14,18 @@ import os
 import shutil
 import threading
 import time
-from collections.abc import Collection, Container, Iterable
+from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
 from peer.content.manifest import Kind, Manifest
+from peer.content.paths import is_listed
+from peer.files.disks import Mounted
 from peer.files.listing import Listing
-from peer.files.mounts import is_mount_point, mount_points
 from peer.files.selection import Selection
+from peer.transfer.watching.databases import SIDE_FILES
+from peer.transfer.watching.known_disks import KnownDisks, why_away
 from peer.transfer.watching.left_out import WatchedSelection
 from peer.transfer.watching.manifests import Manifests, stored_manifest
 from peer.transfer.watching.succession import Obstacle, ShareRecord, Terms, decode, obstacle
@@ -60,10 +63,10 @@ class Recorder:
     """Keeps the record of the share of ``listing`` under ``name``. No method raises because of the
     disk: without a record, the share still works."""
 
-    def __init__(self, name: str, listing: Listing) -> None:
+    def __init__(self, name: str, listing: Listing, disks: KnownDisks) -> None:
         self._all, selection = records_directory(), listing.selection or Selection()
         self._prefix = _prefix(name)
-        self._top = listing.top
+        self._top, self._disks = listing.top, disks
         terms = Terms(
             host=host_name(),
             path="",
@@ -73,9 +76,9 @@ class Recorder:
             follow_links=listing.follow_links,
         )
         outputs = selection.outputs if isinstance(selection, WatchedSelection) else ()
-        self._record = self._located(ShareRecord(terms, outputs=outputs), listing.entered)
-        self._files: Container[str] = listing.files
-        """The files of the first version, until the share has begun."""
+        self._record = self._located(ShareRecord(terms, outputs=outputs))
+        self._first = listing
+        """What the first version has, until the share has begun."""
         self._held: tuple[Path, int] | None = None
         """The directory of the record, and its locked file."""
         self._manifests: Manifests | None = None
@@ -89,7 +92,7 @@ class Recorder:
     def begin(self, newest: FileRecord | None) -> bool:
         """Take over the record of an ended share that is the same as this one and has published
         ``newest``, and return True. Otherwise begin a new record."""
-        files, self._files = self._files, ()
+        first, self._first = self._first, self._first.anew()
         if self._all is None:
             return False
         is_taken_over = False
@@ -97,7 +100,7 @@ class Recorder:
             found = {one: record for one in self._of_the_name() if (record := _read(one))}
             last = max((one.start for one in found.values()), default=0)
             self._record = self._record._replace(start=last + 1)
-            is_taken_over = newest is not None and self._take_over(newest, found, files)
+            is_taken_over = newest is not None and self._take_over(newest, found, first)
             if not is_taken_over:
                 self._record = self._record._replace(version=newest.version if newest else 0)
                 self._make(self._all / f"{self._prefix}{os.urandom(4).hex()}")
@@ -106,15 +109,9 @@ class Recorder:
             _log.info("cannot record the share of %s: %s", self._top, error)
         return is_taken_over
 
-    @property
-    def mounts(self) -> tuple[str, ...]:
-        return self._record.mounts
-
-    def locate(self, directories: Iterable[str], *, awaits_disks: bool = False) -> None:
-        """Record where the path and its listed ``directories`` lie now. With ``awaits_disks``, a
-        recorded mount point among them stays while it is empty, and so do those below it."""
-        earlier = self.mounts if awaits_disks else ()
-        if (record := self._located(self._record, directories, earlier)) != self._record:
+    def locate(self) -> None:
+        """Record where the path and its directories lie now."""
+        if (record := self._located(self._record)) != self._record:
             self._write(record)
 
     def manifest(self, content: bytes) -> Manifest | None:
@@ -165,7 +162,7 @@ class Recorder:
                 forks.close(held[1])
 
     def _take_over(
-        self, newest: FileRecord, found: dict[Path, ShareRecord], files: Container[str]
+        self, newest: FileRecord, found: dict[Path, ShareRecord], first: Listing
     ) -> bool:
         own, source = self._record, f"{newest.versioned} comes from a watched share that"
         covering = [one for one, record in found.items() if record.covers(newest)]
@@ -183,14 +180,15 @@ class Recorder:
                 return False
         last = max(covering, key=lambda d: (found[d].terms.path == own.terms.path, found[d].start))
         earlier = found[last]
-        unmounted = [one for one in earlier.mounts if not is_mount_point(Path(one))]
-        if why := obstacle(earlier, own.terms, files, unmounted):
+        manifest = stored_manifest(last, newest.content)
+        away, going = [*self._away(earlier, manifest)], sorted(_going(first, manifest))
+        if why := obstacle(earlier, own.terms, first.files, away, going):
             self.obstacle = why._replace(text=f"{source} {why.text}")
             return False
         if (handle := _locked(last)) is None:
             return False
         self._held = last, handle
-        self._record = earlier._replace(mounts=own.mounts, outputs=own.outputs, start=own.start)
+        self._record = earlier._replace(disks=own.disks, outputs=own.outputs, start=own.start)
         if self._record.version != newest.version:  # it ended before it saw the reply
             self.published(newest)
         return True
@@ -226,12 +224,22 @@ class Recorder:
                 except (OSError, LocalError) as error:
                     _log.info("cannot record the share of %s: %s", self._top, error)
 
-    def _located(
-        self, record: ShareRecord, directories: Iterable[str], earlier: Collection[str] = ()
-    ) -> ShareRecord:
+    def _located(self, record: ShareRecord) -> ShareRecord:
         """Return ``record`` with what the path leads to now. A symlink may have changed."""
         terms = record.terms._replace(path=os.path.realpath(self._top))
-        return record._replace(terms=terms, mounts=_mounts(self._top, directories, terms, earlier))
+        return record._replace(terms=terms, disks=tuple(sorted({*self._disks.used.values()})))
+
+    def _away(self, earlier: ShareRecord, manifest: Manifest | None) -> Iterator[str]:
+        """Say what has become of each disk of an earlier share that is missing or covered."""
+        places = {one.place for one in earlier.disks}
+        mounted = Mounted(places)
+        for known in earlier.disks:
+            if not known.is_same(now := mounted.disk_at(known.place)):
+                yield why_away(known, now)
+        for path, now in self._disks.used.items():
+            is_new = path and now.place == now.point and now.place not in places
+            if is_new and manifest and any(x.path.startswith(f"{path}/") for x in manifest.files):
+                yield why_away(now, now)
 
     def _of_the_name(self) -> list[Path]:
         """The directories of the name's records, the oldest first."""
@@ -247,36 +255,14 @@ class Recorder:
                     forks.close(handle)
 
 
-def _mounts(
-    top: str, directories: Iterable[str], terms: Terms, earlier: Collection[str]
-) -> tuple[str, ...]:
-    """Return the mount points of the disks that hold ``top`` and its ``directories``, and those of
-    the ``earlier`` ones whose disks are away."""
-    points = {os.fsdecode(one) for one in mount_points()}
-    real, found = {top: terms.path}, {_mount_of(terms.path)}
-    for place in sorted({*directories} - {top}):  # a directory comes before its entries
-        above, _, name = place.rpartition("/")
-        if above in real and not (terms.follow_links and os.path.islink(place)):  # noqa: PTH114 a Path costs more
-            real[place] = f"{real[above]}/{name}"
-        else:
-            real[place] = os.path.realpath(place)
-            found.add(_mount_of(real[place]))
-    found.update(filter(points.__contains__ if points else os.path.ismount, real.values()))
-    for point in filter(_is_empty, {*earlier}.intersection(real.values()) - found):
-        found.update(one for one in earlier if Path(one).is_relative_to(point))
-    return tuple(sorted(found - {"/"}))
-
-
-def _is_empty(directory: str) -> bool:
-    with suppress(OSError), os.scandir(directory) as entries:
-        return next(entries, None) is None
-    return True
-
-
-def _mount_of(real: str) -> str:
-    return str(
-        next((one for one in (Path(real), *Path(real).parents) if os.path.ismount(one)), "/")
-    )
+def _going(first: Listing, manifest: Manifest | None) -> Iterator[str]:
+    """Yield the entries of ``manifest`` that exist, but that the share of ``first`` leaves out by
+    itself. Without a manifest, any protected entry may be one."""
+    yield from (one for one in first.protected if manifest is None or is_listed(manifest, one))
+    if manifest is not None and isinstance(first.selection, WatchedSelection):
+        for path in (one.path for one in manifest.files if one.path.endswith(SIDE_FILES)):
+            if first.selection.is_side_file(path) and Path(first.top, path).exists():
+                yield path
 
 
 def _read(directory: Path) -> ShareRecord | None:

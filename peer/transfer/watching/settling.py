@@ -7,7 +7,7 @@ Rules
 * That takes longer if files have gone or become empty, because a build or a sync often deletes them
   before it writes them again. It takes longest while a writer still has a changed file open.
 * A path that has lost all its files, or is of another kind now, is never published. It looks the
-  same as a disk that is no longer mounted.
+  same as a disk that is no longer mounted. The user may allow the first.
 """
 
 from __future__ import annotations
@@ -23,11 +23,11 @@ from peer.files.mistakes import IGNORE_FILE
 QUIET_S: Final = 2.0
 AFTER_DELETION_S: Final = 10.0
 WHILE_OPEN_S: Final = 20.0
-"""A database or a log stays open for good, so an open file only delays a version. A fetch waits
-30 s for the next one."""
+"""A database or a log stays open for good, so this only delays a version. A fetch waits
+30 s for the next one. Half-written files wait longer (:mod:`.in_use`)."""
 WARN_S: Final = 60.0
 """The time after which a path that never settles gets a warning."""
-IF_GROWING: Final = "If it only grows, as a log does, share it with --live"
+IF_GROWING: Final = "If it only grows, as a log does, share it with --live --log '*'"
 IF_INDEPENDENT: Final = "If the files do not depend on each other, share them with --live"
 
 EMPTY: Final = "empty directory"
@@ -77,8 +77,8 @@ class Step(NamedTuple):
 class Settling:
     """Follows the changes of the path ``top``. Its name has a version of that ``kind``."""
 
-    def __init__(self, top: str, kind: Kind, *, has_files: bool) -> None:
-        self._top, self._kind = top, kind
+    def __init__(self, top: str, kind: Kind, *, has_files: bool, may_empty: bool = False) -> None:
+        self._top, self._kind, self._may_empty = top, kind, may_empty
         self._unreadable_since_s = math.inf
         self.done(has_files=has_files)
 
@@ -160,7 +160,13 @@ class Settling:
         """Return why a path in this state is not published at all, if so."""
         if kind is not self._kind:
             return f"was replaced by a {'file' if kind is Kind.FILE else 'directory'}"
-        return "has lost all its files" if self._had_files and not has_files else ""
+        is_emptied = self._had_files and not has_files and not self._may_empty
+        return "has lost all its files" if is_emptied else ""
+
+    def held(self, why: str, now_s: float) -> Step:
+        """Decide about a path that has settled, but has a half-written file."""
+        is_lasting = now_s - self._unsettled_since_s >= WARN_S
+        return Step(QUIET_S, f"no new version appears, because {why}" if is_lasting else "")
 
     def _never_settles(self, path: str) -> str:
         cure = if_restless(self._top) if path else IF_GROWING

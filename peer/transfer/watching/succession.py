@@ -14,11 +14,14 @@ import shlex
 from collections.abc import Container, Iterator, Sequence
 from typing import Final, NamedTuple
 
+from peer.files.disks import Disk
 from peer.files.mistakes import IGNORE_FILE
 from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.support.output.units import first_few
 
 SENT_MAX: Final = 32
 """How many writes of unknown outcome a record holds."""
+GOING_SHOWN_MAX: Final = 20
 RESTART: Final = (
     f"A change of {IGNORE_FILE} needs no restart; a restart with other options needs --replace"
 )
@@ -26,7 +29,7 @@ RESTART: Final = (
 
 def with_restart(warning: str) -> str:
     """Complete a running share's warning, if it advises an option that makes another share."""
-    advises = "--exclude" in warning or "--follow-links" in warning
+    advises = any(one in warning for one in ("--exclude", "--include", "--follow-links"))
     return f"{warning}. {RESTART}" if advises else warning
 
 
@@ -75,8 +78,8 @@ class ShareRecord(NamedTuple):
     """What a watched share has published last, and what it may have published since."""
 
     terms: Terms
-    mounts: tuple[str, ...] = ()
-    """The mount points of the disks that held the path and its listed directories."""
+    disks: tuple[Disk, ...] = ()
+    """The disks that held the path and its listed directories."""
     outputs: tuple[str, ...] = ()
     """The files that the share left out because it printed to them."""
     start: int = 0
@@ -114,11 +117,13 @@ def decode(text: str) -> ShareRecord | None:
     """Return the record in ``text``, or None if it is damaged or has another format."""
     try:
         fields = json.loads(text, object_hook=_with_tuples)
-        found = ShareRecord(**{**fields, "terms": Terms(**fields["terms"])})
-    except (ValueError, TypeError, KeyError, RecursionError):
+        points = fields.pop("mounts", ())  # 0.10.0 has recorded nothing else of a disk
+        disks = (*(Disk(*one) for one in fields.get("disks", ())), *(Disk(x, x) for x in points))
+        found = ShareRecord(**{**fields, "terms": Terms(**fields["terms"]), "disks": disks})
+    except (ValueError, TypeError, KeyError, AttributeError, RecursionError):
         return None
     terms = found.terms
-    lists = terms.include, terms.exclude, found.mounts, found.outputs, found.sent
+    lists = terms.include, terms.exclude, found.outputs, found.sent, *found.disks
     if not all(isinstance(one, tuple) for one in lists):
         return None
     has_numbers = isinstance(found.version, int) and isinstance(found.start, int)
@@ -139,18 +144,30 @@ class Obstacle(NamedTuple):
 
 
 def obstacle(
-    earlier: ShareRecord, terms: Terms, files: Container[str], unmounted: Sequence[str]
+    earlier: ShareRecord,
+    terms: Terms,
+    files: Container[str],
+    away: Sequence[str],
+    going: Sequence[str],
 ) -> Obstacle | None:
     """Return why a share with ``terms`` and ``files`` is not the one that has ended, and the
-    remedy. ``unmounted`` are the recorded mount points that are none now."""
+    remedy. ``away`` says what has become of its disks. ``going`` are its published entries that a
+    share now leaves out."""
     outputs = " and ".join(one for one in earlier.outputs if one in files)
-    if differences := [*earlier.terms.differences(terms)]:
+    differences = [*earlier.terms.differences(terms)]
+    if away:
+        why = ", and ".join([*differences, f"had other disks: {away[0]}"])
+        remedy = f"mount them{', and start it' * bool(differences)} as before"
+    elif differences:
         why, remedy = ", and ".join(differences), "start it as before"
-    elif unmounted:
-        why, remedy = f"had files on a disk at {unmounted[0]}", "mount that disk"
     elif outputs:
         why = f"left out its own output, {outputs}"
         remedy = f"remove that, or name it in {terms.path}/{IGNORE_FILE}"
+    elif going:
+        return Obstacle(
+            f"has published {first_few(going, GOING_SHOWN_MAX)}, which it now leaves out. The next "
+            f"version would delete that from all copies, so start the share with --replace once"
+        )
     else:
         return None
     reveals = bool(outputs) or earlier.terms.hides_from(terms)

@@ -8,7 +8,7 @@ Rules
 * A file has one report for all its hard links, so the others are looked up by its inode.
 * Where the system may miss a change, each look reads everything.
 * An entry that cannot be shared is an error, and hides only itself. Each look tries it again.
-* The empty mount point of a disk that the caller has named is an error too.
+* So is a directory that is not on its disk (:mod:`.known_disks`), whatever it holds.
 * For a live share, each directory is an entry, and the caller says when an error is tried again.
 """
 
@@ -19,21 +19,25 @@ from __future__ import annotations
 
 import os
 import stat
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from itertools import islice
 from pathlib import Path
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from peer.content.manifest import LIMITS, Kind
-from peer.files import listing
+from peer.files import listing, protected
 from peer.files.hash_cache import stamps_of
 from peer.files.listing import Directory, ListedFile, Listing, SourceFile
 from peer.files.mistakes import IGNORE_FILE
-from peer.files.mounts import is_mount_point
 from peer.tasks.directory_watch import DirectoryWatch
-from peer.transfer.watching.settling import EMPTY, Changes, Entry, any_file, entries_of
+from peer.transfer.watching.known_disks import KnownDisks
+from peer.transfer.watching.settling import EMPTY, Changes, Entry, any_file, entries_of, is_file
 from tracker_raft.errors import LocalError, P2PError
+
+IF_AWAY: Final = (
+    "Bring the disk back. If it has gone for good, start the share again with --replace"
+)
 
 
 class _Folder(NamedTuple):
@@ -63,16 +67,20 @@ class Tree:
     """The present state of the path of ``first``, which is its state for now. One thread uses
     it."""
 
-    def __init__(self, first: Listing, watch: DirectoryWatch, *, is_live: bool = False) -> None:
+    def __init__(
+        self, first: Listing, watch: DirectoryWatch, disks: KnownDisks, *, is_live: bool = False
+    ) -> None:
         self.top, self.kind, self.entries = first.top, first.kind, entries_of(first)
-        self.found = Listing(first.top, first.follow_links, first.selection, rules={**first.rules})
-        """The terms of the listing, its ignore files and its suspects. It has no entries."""
+        self.found = first.anew()
+        """The terms of the listing, its ignore files, and what it leaves out. It has no entries."""
+        self.found.rules, self.found.protected = {**first.rules}, {**first.protected}
         self.was_all_reported = False
         """Whether the last look has found only changes that the system had reported."""
         self.unread: set[str] = set()
         """The directories among the errors."""
-        self.disks: Collection[str] = ()
-        """The real paths at which disks were mounted."""
+        self._disks = disks
+        self._away: dict[str, str] = {}
+        """Why each directory is not on its disk."""
         self._watch, self._is_live = watch, is_live
         self._folders: dict[str, _Folder] = {}
         self._errors: dict[str, P2PError] = {}
@@ -114,14 +122,19 @@ class Tree:
             if not first:
                 return False
             first = first.rpartition("/")[0]
-        folder, selection = self._folders.get(first.rpartition("/")[0]), self.found.selection
-        if first in ("", path) or folder is None or selection is None:
+        above = first.rpartition("/")[0]
+        if first in ("", path) or above not in self._folders:
             return True
-        rules, inside = folder.directory.ignore_files, path
-        while len(inside) > len(first):
-            if not listing.is_chosen(inside, inside != path, selection, rules):
+        return self._is_chosen(path, above, False, below=first)
+
+    def _is_chosen(self, path: str, folder: str, is_directory: bool, below: str = "") -> bool:
+        """Return whether the patterns that apply in ``folder`` take ``path``. Only its parts under
+        that folder, or under ``below``, are asked."""
+        rules, selection = self._folders[folder].directory.ignore_files, self.found.selection
+        while selection is not None and len(path) > len(below or folder):
+            if not listing.is_chosen(path, is_directory, selection, rules):
                 return False
-            inside = inside.rpartition("/")[0]
+            path, is_directory = path.rpartition("/")[0], True
         return True
 
     @property
@@ -133,10 +146,6 @@ class Tree:
         """Whether the next look reads everything."""
         return not (self._is_known and self._watch.sees_all) or self._watch.has_missed
 
-    def directories(self) -> Iterator[str]:
-        """Yield the listed directories, by their paths on this machine."""
-        return (folder.directory.place for folder in self._folders.values())
-
     def file(self, path: str) -> SourceFile | None:
         entry = self.entries.get(path)
         return entry.source if isinstance(entry, ListedFile) else None
@@ -146,7 +155,7 @@ class Tree:
         return self._paths_of(self._watch.being_written())
 
     def take_closed(self) -> set[str]:
-        """Return the files of a live share that writers have closed since the last call."""
+        """Return the files that writers have closed since the last call."""
         closed, self._closed = self._closed, set()
         return self._paths_of(closed)
 
@@ -198,8 +207,7 @@ class Tree:
         at_all |= self.must_list_all
         reported, also = self._watch.take(), [*also, *(() if self._is_live else self._errors)]
         self._is_known, self.was_all_reported = False, not also
-        if self._is_live:
-            self._closed |= self._watch.closed
+        self._closed |= self._watch.closed
         if at_all or reported is None or "" not in self._folders or self._leads_elsewhere(""):
             also = [""]
         paths = [
@@ -207,6 +215,7 @@ class Tree:
         ]
         try:
             self._look_at({*map(self._concerned, (*paths, *also))})
+            self._hide_what_is_away()
             self._is_known = True
         except _TooMany:
             self._errors[""] = listing.too_many(self.top)
@@ -221,6 +230,7 @@ class Tree:
             elif old is not None:
                 self.entries[path] = old  # the served versions hold that one
         self._before = {}
+        self.found.earlier = {}
         return changes
 
     def _counts(self, path: str, only_attributes: bool) -> bool:
@@ -234,6 +244,10 @@ class Tree:
         above, _, name = path.rpartition("/")
         if name == IGNORE_FILE:
             return above
+        if above and name in protected.MARKS:
+            with suppress(OSError):
+                if protected.is_key_directory(f"{self.top}/{above}"):
+                    return above
         with suppress(OSError):
             other = os.lstat(f"{self.top}/{above}/{name.swapcase()}")
             if name != name.swapcase() and os.path.samestat(other, os.lstat(f"{self.top}/{path}")):
@@ -246,6 +260,7 @@ class Tree:
             return
         read: set[str] = set()
         inodes: set[int] = set()
+        self.found.earlier = self._before
         for path in sorted(paths):  # a directory comes before its entries
             if path.rpartition("/")[0] not in read:
                 self._read_entry(path, read, inodes)
@@ -259,15 +274,19 @@ class Tree:
                     self._read_entry(path, read, inodes)
         self.was_all_reported &= not read
 
-    def _read_all(self) -> None:
+    def _forget_all(self) -> None:
         self.was_all_reported = False
         self._before, self.entries = {**self.entries, **self._before}, {}
         self._unwatched = self._watch.keys()
         found = self.found
         for table in (self._folders, self._errors, self._leads_to, self._unsure, found.rules):
             table.clear()
-        found.suspects.clear()
-        self.unread.clear()
+        for noted in (found.environments, found.protected, found.credentials, self.unread):
+            noted.clear()
+        found.earlier = self._before
+
+    def _read_all(self) -> None:
+        self._forget_all()
         self._watch.begin()
         try:
             top = listing.listed_top(self.top)
@@ -319,8 +338,6 @@ class Tree:
                 directory = listing.entered(self.found, directory)
                 with os.scandir(directory.place) as scanned:
                     entries = [*scanned]
-                if inside and self.disks and not entries:
-                    self._require_disk(directory.place)
             except (OSError, P2PError) as error:
                 self._note_error(inside, error)
                 self.unread.add(inside)
@@ -332,12 +349,43 @@ class Tree:
             stack += filter(None, [self._add(folder, prefix + one.name, one) for one in entries])
             self._note_if_empty(folder)
 
-    def _require_disk(self, place: str) -> None:
-        if (real := os.path.realpath(place)) in self.disks and not is_mount_point(Path(real)):
-            raise LocalError(
-                f"the disk at {place} is no longer mounted; nothing was shared. To publish the "
-                f"deletion of its files, remove that directory or name it in {IGNORE_FILE}"
-            )
+    def _hide_what_is_away(self) -> None:
+        """Ask for the disks after the look, since one may have gone during it."""
+        before, self._away = self._away, self._find_away()
+        if before.keys() - self._away.keys():
+            self._read_all()
+            self._away = self._find_away()
+        for path, why in self._away.items():
+            first = self._first_unread(path)
+            if not path:
+                self._forget_all()
+            elif first and first not in self._errors:
+                self._remove(first)
+                folder = self._folders[first.rpartition("/")[0]]
+                folder.names.add(first.rpartition("/")[2])
+                self._note_if_empty(folder)
+            if first or not path:
+                self._errors[first] = LocalError(f"{why}; nothing was shared. {IF_AWAY}")
+                self.unread.add(first)
+
+    def _find_away(self) -> dict[str, str]:
+        links = [path for path in self._leads_to if path and path in self._folders]
+        tests = self._folders.__contains__, self._is_excluded, self._had_files
+        return {**self._disks.look(links, *tests)}
+
+    def _first_unread(self, path: str) -> str:
+        """Return ``path``, or else the outermost directory above it that was not read."""
+        while path and (above := path.rpartition("/")[0]) not in self._folders:
+            path = above
+        return path
+
+    def _is_excluded(self, directory: str) -> bool:
+        first = self._first_unread(directory)
+        return bool(first) and not self._is_chosen(directory, first.rpartition("/")[0], True)
+
+    def _had_files(self, directory: str) -> bool:
+        below, before = f"{directory}/" if directory else "", {**self.entries, **self._before}
+        return any(x.startswith(below) and is_file(x, one) for x, one in before.items())
 
     def _add(self, folder: _Folder, path: str, entry: listing.DirEntry) -> Directory | None:
         """List one entry of ``folder``, and return it if it is a directory."""
@@ -396,7 +444,7 @@ class Tree:
                 self._unwatched.add(path)
             self._unsure.discard(path)
             self.unread.discard(path)
-            for table in (self._errors, self._leads_to, self.found.rules):
+            for table in (self._errors, self._leads_to, self.found.rules, self.found.protected):
                 table.pop(path, None)
             if (folder := self._folders.pop(path, None)) is not None:
                 stack += (f"{path}/{name}" for name in folder.names)

@@ -10,23 +10,27 @@ import logging
 import math
 import os
 import threading
-from collections.abc import Callable, Iterable, Mapping
-from contextlib import closing, suppress
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import closing
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, Protocol
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol
 
-from peer.content.manifest import Manifest
-from peer.files import scan
+from peer.content.manifest import Kind, Manifest
+from peer.files import protected, scan
 from peer.files.changes import was_written_to
 from peer.files.changing_files import ChangingFiles
-from peer.files.listing import Listing, list_path, warnings_of
+from peer.files.listing import Listing, absolute
+from peer.files.offered import list_path, warnings_of
 from peer.files.selection import Selection
 from peer.support.boundary import BOUNDARY
 from peer.tasks.directory_watch import DirectoryWatch
 from peer.transfer.announce.file_monitor import FILES_MAX, IDLE_FILES_PER_S
 from peer.transfer.announce.publishing import Shared
 from peer.transfer.announce.service import SharingService, Withdrawn
+from peer.transfer.announce.sources import Lister, newest_of, served_manifest, why_not_empty
 from peer.transfer.watching.hashes import Hashes
+from peer.transfer.watching.in_use import InUse, Logs
+from peer.transfer.watching.known_disks import KnownDisks
 from peer.transfer.watching.left_out import WatchedSelection
 from peer.transfer.watching.own_name import NameLost, NotWatchable, OwnName, require_free
 from peer.transfer.watching.records import Recorder, records_directory
@@ -42,11 +46,12 @@ from peer.transfer.watching.settling import (
 from peer.transfer.watching.succession import RESTART, with_restart
 from peer.transfer.watching.tree import Tree
 from peer.transfer.watching.versions import Versions
-from tracker_raft.errors import BadRequest, Forbidden, LocalError, NotFound, P2PError
+from tracker_raft.errors import BadRequest, Forbidden, LocalError, P2PError
 from tracker_raft.protocol.commands import FileRecord, check_new_name
 from tracker_raft.protocol.meta import given_meta
 from tracker_raft.support.backoff import backoff_s
 from tracker_raft.support.output.last_resort import always_heard
+from tracker_raft.support.output.units import first_few
 from tracker_raft.support.system import real_time as time
 
 if TYPE_CHECKING:
@@ -68,13 +73,24 @@ RETRY_S: Final = 1.0, 10.0
 """The first and the longest pause after a failure to publish."""
 
 
-class Owner(Protocol):
+class Owner(Lister, Protocol):
     """The peer that shares."""
 
     @property
     def client(self) -> TrackerClient: ...
 
-    def list_files(self, name_or_id: bytes, *, deadline_s: float) -> Manifest: ...
+
+class Start(NamedTuple):
+    """How a watched share begins. These are arguments of ``Peer.share``."""
+
+    path: str | os.PathLike[str]
+    follow_links: bool
+    selection: Selection
+    logs: str | Sequence[str] = ()
+    replace: bool = False
+    allow_empty: bool = False
+    rehash: bool = False
+    progress: scan.HashProgress | None = None
 
 
 class _Watched(Shared):
@@ -122,34 +138,38 @@ class Watcher:
         self._versions = Versions(service, self._woken.set, trusts_stamps=not self.is_live)
         self._sampled: list[str] = []
         """The changed files that the checks in turn have found."""
+        self._newest: tuple[FileRecord | None, Manifest | None] | None = None
 
-    def start(
-        self,
-        path: str | os.PathLike[str],
-        follow_links: bool,
-        selection: Selection,
-        replace: bool,
-        rehash: bool,
-        progress: scan.HashProgress | None,
-    ) -> Shared:
+    def start(self, start: Start) -> Shared:
         """Publish the path as a share does, and begin to watch it. Raises as ``Peer.share``."""
+        self._top, self._may_empty = absolute(start.path), start.allow_empty
+        self._logs = Logs(self._top, start.logs)
+        self._in_use = InUse(self._logs, is_live=self.is_live)
         require_free(self._client, self._name)
         self._client.require_meta(self._meta)
         address = self._service.start().address  # fail before hashing, which takes long
         self._events, self._scope = DirectoryWatch(self._woken.set), self._service.child_scope()
         try:
-            selection = watched_selection(path, selection)
-            content = self._begin(path, follow_links, selection, replace, rehash, progress)
-            self._has_begun = True
+            selection = watched_selection(start.path, start.selection, is_live=self.is_live)
+            errors: dict[str, P2PError] = {}
+            listing = list_path(start.path, start.follow_links, selection, errors)
+            self._disks = KnownDisks(listing)
+            self._recorder = Recorder(self._name, listing, self._disks)
+            self._note_first_mistakes(listing)
+            content = self._begin(listing, errors, start)
+            self._has_begun, self._newest = True, None
             self._settled: bytes = content.id
             self._own = OwnName.first(
                 *(self._client, self._name, content, self._recorder),
-                replace=replace,
+                replace=start.replace,
                 tag=self._tag,
                 meta=self._meta,
             )
             ends = (lambda _: self.close()), (lambda _: self.is_running)
-            self._shared = _Watched(self._own.record, Path(path), address, *ends)
+            left_out = tuple(sorted(self._tree.found.protected))
+            self._shared = _Watched(
+                self._own.record, Path(start.path), address, *ends, left_out=left_out
+            )
             self._scope.spawn("peer-share-watch", self._run)
         except BaseException:
             self.close()
@@ -158,30 +178,19 @@ class Watcher:
         return self._shared
 
     def _begin(
-        self,
-        path: str | os.PathLike[str],
-        follow_links: bool,
-        selection: Selection,
-        replace: bool,
-        rehash: bool,
-        progress: scan.HashProgress | None,
+        self, listing: Listing, errors: Mapping[str, P2PError], start: Start
     ) -> ChangingFiles:
-        """List, hash and serve the first version."""
-        errors: dict[str, P2PError] = {}
-        listing = list_path(path, follow_links, selection, errors)
+        """Hash and serve the first version. ``errors`` are those of the entries of ``listing``."""
         if errors:
             error = errors[min(errors)]
             error.message += f". {IF_INDEPENDENT}"
             error.args = (error.message,)
             raise error
-        has_files = any_file(entries_of(listing))
-        if not has_files:
-            self._require_not_emptied(listing.top)
-        self._settling = Settling(listing.top, listing.kind, has_files=has_files)
-        self._note_first_mistakes(listing)
-        self._top, began_ns = listing.top, time.time_ns()
+        self._require_not_emptied(listing)
+        self._settling = self._new_settling(listing.kind, has_files=any_file(entries_of(listing)))
+        began_ns = time.time_ns()
         try:
-            scanned = scan.hashed(listing, rehash, progress)
+            scanned = scan.hashed(listing, start.rehash, start.progress)
         except LocalError as failure:
             if not was_written_to(listing):
                 raise
@@ -189,20 +198,46 @@ class Watcher:
             raise LocalError(
                 f"{failure}; nothing was shared. Try again when the edit is over. {remedy}"
             ) from failure
-        self._recorder = Recorder(self._name, listing)
+        self._require_no_half_written(listing, scanned.manifest.id)
+        self._in_use.were_read(listing.files)
         self._hashes = Hashes(listing.top, scanned, began_ns)
-        self._tree = Tree(listing, self._events)
+        self._tree = Tree(listing, self._events, self._disks)
         return self._serve(None)
 
-    def _require_not_emptied(self, top: str) -> None:
+    def _new_settling(self, kind: Kind, *, has_files: bool) -> Settling:
+        return Settling(self._top, kind, has_files=has_files, may_empty=self._may_empty)
+
+    def _require_not_emptied(self, listing: Listing) -> None:
         """Refuse to start on a directory without files if the name has some. A service may start
         before its disk is mounted."""
-        with suppress(NotFound):
-            if self._client.lookup(self._name).size:
-                raise NotWatchable(
-                    f"{top} has no files, and {self._name} has; nothing was shared. Check that its "
-                    f"disk is mounted. To publish it empty, share it once without watching"
-                )
+        if not self._may_empty and (
+            why := why_not_empty(self._client, self._manifest_of, self._name, self._tag, listing)
+        ):
+            raise NotWatchable(why)
+
+    def _require_no_half_written(self, listing: Listing, content: bytes) -> None:
+        """Refuse to replace a version while a file is written anew. Without an earlier version,
+        nothing tells such a file from one that its program keeps open for good."""
+        if not (waiting := self._in_use.half_written(listing.files, self._newest_manifest)):
+            return
+        if (record := newest_of(self._client, self._name)) is None:
+            places = [listing.files[path].source.path for path in sorted(waiting)]
+            _log.warning("a program is writing %s, which may be incomplete", first_few(places))
+        elif record.content != content:
+            raise LocalError(f"nothing was shared, because {waiting[min(waiting)]}")
+        self._in_use.were_published_open(waiting)
+
+    def _manifest_of(self, content: bytes) -> Manifest | None:
+        """Return the manifest of a version of the name, from a record or from other peers."""
+        assert self._owner is not None
+        return self._recorder.manifest(content) or served_manifest(self._owner, content)
+
+    def _newest_manifest(self) -> Manifest | None:
+        """Return the manifest of the version that the name has at the start."""
+        if self._newest is None:
+            record = newest_of(self._client, self._name)
+            self._newest = record, None if record is None else self._manifest_of(record.content)
+        return self._newest[1]
 
     # -- for Shared -------------------------------------------------------------------------------
 
@@ -291,7 +326,7 @@ class Watcher:
         if (error := tree.error) is not None:
             wait_s = self._retry_s(error, time.monotonic() - began_s)
         else:
-            wait_s = self._wait_s(written)
+            wait_s = self._wait_s(written | self._in_use.still_open())
         try:
             if wait_s == 0:
                 wait_s = self._publish()
@@ -324,10 +359,24 @@ class Watcher:
             has_files=self._tree.has_files,
             is_served=record.content == self._settled and self._versions.serves(record.content),
         )
+        if step.wait_s == 0 and (why := self._half_written(written)):
+            step = self._settling.held(why, time.monotonic())
         self._warn(step.warning)
         if step == (math.inf, ""):
             self._recover()
         return step.wait_s
+
+    def _half_written(self, written: set[str]) -> str:
+        """Return why a changed file must not be published yet, if one must not."""
+        published = self._hashes.scanned.manifest
+        for path in sorted(self._hashes.changed):
+            if (source := self._tree.file(path)) is not None and (
+                why := self._in_use.why_waits(
+                    path, source, lambda: published, seems_open=path in written
+                )
+            ):
+                return why
+        return ""
 
     def _follow(self, also: Iterable[str] = (), *, at_all: bool = False) -> bool:
         """Bring the listing and the versions up to date, and return whether the path has changed or
@@ -340,7 +389,12 @@ class Watcher:
             self._listing_s = min(now_s - began_s, 2 * self._listing_s + 0.1)
             self._listed_s = now_s
         hidden = [path for path, is_hidden in doubts.items() if is_hidden]
+        self._in_use.changed(changes)
+        hidden += self._closed(
+            {*tree.take_closed(), *self._in_use.take_closed()} - {*changes}, now_s
+        )
         self._note(changes, hidden, self._events.heard_s if tree.was_all_reported else now_s, now_s)
+        self._name_protected()
         self._versions.see({*changes, *doubts}, tree.file, now_s)
         self._versions.announce()
         if self._events.was_refused and not self._has_told_of_watches:
@@ -351,6 +405,20 @@ class Watcher:
                 self._top,
             )
         return bool(changes or hidden or tree.error)
+
+    def _closed(self, paths: Iterable[str], now_s: float) -> list[str]:
+        """Take in the files that writers have closed, and return those whose stamps may hide a
+        change."""
+        return [x for x in paths if (one := self._tree.file(x)) is not None and one.is_unproven]
+
+    def _name_protected(self) -> None:
+        """Name each protected entry once."""
+        found = self._tree.found
+        if new := {x: why for x, why in found.protected.items() if x not in self._named}:
+            self._named.update(new)
+            notice = protected.notice(self._top, new, found.selection or Selection())
+            _log.warning("%s", with_restart(notice))
+        object.__setattr__(self._shared, "left_out", tuple(sorted(found.protected)))
 
     def _note(self, changes: Changes, hidden: Iterable[str], at_s: float, now_s: float) -> None:
         """Take in ``changes``, and the files whose stamps hide a change."""
@@ -372,11 +440,12 @@ class Watcher:
                     raise
                 return 0.0  # it was edited meanwhile
             self._versions.compare_with(hashes.scanned, self._scope.cancel.is_set)
+            self._in_use.were_read(part.files)
             self._warn_of_mistakes(part)
             if self._follow():
                 return 0.0
         content = self._serve(self._own.record.content)
-        self._recorder.locate(tree.directories())
+        self._recorder.locate()
         self._own.publish(content)
         self._settling.done(has_files=tree.has_files)
         self._settled = content.id
@@ -386,13 +455,13 @@ class Watcher:
 
     def _note_first_mistakes(self, listing: Listing) -> None:
         """The listing has warned of these, and advises other options."""
-        self._mistakes = set(listing.warnings)
+        self._mistakes, self._named = set(listing.warnings), set(listing.protected)
         if self._mistakes:
             _log.warning("%s", RESTART)
 
     def _warn_of_mistakes(self, part: Listing) -> None:
         found = self._tree.found
-        part.suspects = found.suspects
+        part.environments = found.environments
         for mistake in warnings_of(part, found.selection or Selection()):
             if mistake not in self._mistakes:
                 self._mistakes.add(mistake)
@@ -437,8 +506,10 @@ class Watcher:
             BOUNDARY.met("a callback of a share", error)
 
 
-def watched_selection(path: str | os.PathLike[str], selection: Selection) -> Selection:
+def watched_selection(
+    path: str | os.PathLike[str], selection: Selection, *, is_live: bool = False
+) -> Selection:
     """Return what a watched share takes of ``path``."""
     if not Path(path).is_dir():
         return selection
-    return WatchedSelection(selection, Path(path), records_directory())
+    return WatchedSelection(selection, Path(path), records_directory(), is_live=is_live)

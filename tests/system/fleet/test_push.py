@@ -289,8 +289,10 @@ def test_an_empty_directory_replaces_no_placed_files(cluster, client, tmp_path, 
         peer.push(top, tag=["other", "stable"], **own)
     assert client.lookup("m").version == 1
 
-    assert peer.push(top, tag="other", **own).record.size == 0
+    assert peer.push(top, tag="other", allow_empty=True, **own).record.size == 0
     assert "has no files" in caplog.text
+    with pytest.raises(peer.NotPushed, match="To empty m@stable on purpose"):
+        peer.push(top, tag="stable", **own)
     assert run(cluster, "push", top, "--tag", "stable", "--allow-empty").exit_code == 0
     assert client.lookup("m@stable").size == 0
 

@@ -20,6 +20,7 @@
 * :mod:`this_machine`: its name, and what tells one start of it from the next
 * :mod:`process_start`: when a process started; :mod:`write_watch`: notices writes to a file
 * :mod:`inotify`: the calls with which that and ``peer.tasks.PathWatch`` watch files
+* :mod:`file_systems`: the type of a local file system
 * :mod:`late_imports`: keeps a fork from copying a module that is half imported
 * :mod:`syscalls`: system calls that may be missing, with fallbacks
 * :mod:`durable`: sync a directory; :mod:`tasks`: background tasks that are restarted

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from typing import Final
 
-from tracker_raft.support.system import forks
+from tracker_raft.support.system import file_systems, forks
 
 MODIFY: Final = 0x2
 ATTRIB: Final = 0x4
@@ -29,20 +29,6 @@ MASK_ADD: Final = 0x20000000
 _EVENT: Final = struct.Struct("iIII")
 """The head of an event: watch, mask, cookie, and the length of the name that follows."""
 _READ_BYTES: Final = 64 * 1024
-_LOCAL_FILE_SYSTEMS: Final = {
-    0xEF53: "ext4",
-    0x58465342: "xfs",
-    0x9123683E: "btrfs",
-    0x2FC12FC1: "zfs",
-    0xF2F52010: "f2fs",
-    0xCA451A4E: "bcachefs",
-    0x01021994: "tmpfs",
-    0x858458F6: "ramfs",
-    0x794C7630: "overlay",
-    0x73717368: "squashfs",
-    0xE0F5E1E2: "erofs",
-}
-"""The file systems that only this kernel changes, by the number that ``statfs`` gives them."""
 
 
 class Inotify:
@@ -68,11 +54,7 @@ class Inotify:
     def sees_all(self, path: bytes) -> bool:
         """Return whether the file system of ``path`` reports every change. NFS and FUSE do not. Any
         thread may call it."""
-        if not hasattr(self._library, "inotify_init1"):  # nor is its struct statfs that of Linux
-            return False
-        status = (ctypes.c_ulong * 32)()  # more than a struct statfs, which begins with the type
-        is_known = self._library.statfs(path, status) == 0
-        return is_known and status[0] & 0xFFFFFFFF in _LOCAL_FILE_SYSTEMS
+        return file_systems.type_at(path) in file_systems.REPORTING
 
     def remove(self, watch: int) -> None:
         self._library.inotify_rm_watch(self.fd, watch)

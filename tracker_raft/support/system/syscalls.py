@@ -14,6 +14,7 @@ import errno
 import fcntl
 import os
 import select
+import signal
 import socket
 import struct
 import sys
@@ -41,6 +42,7 @@ _STATX_BYTES = 256
 _STATX = struct.Struct("=I76xqI52xQ")
 """The fields ``stx_mask``, ``stx_btime`` and ``stx_mnt_id`` of the result of ``statx``."""
 _PUNCH_HOLE_KEEP_SIZE = 3
+_SET_SIGNAL = 10
 _START_WRITING = 2
 _MAC_RENAMES = {RENAME_NOREPLACE: (4, 0x80000), RENAME_EXCHANGE: (2, 0x40000)}
 """The flags ``RENAME_EXCL`` and ``RENAME_SWAP`` of macOS, each with its ``VOL_CAP_INT`` bit."""
@@ -107,6 +109,28 @@ def start_writeback(fd: int, offset: int, length: int) -> None:
     errors to the next sync."""
     if (sync_file_range := _c_function("sync_file_range")) is not None:
         sync_file_range(fd, ctypes.c_longlong(offset), ctypes.c_longlong(length), _START_WRITING)
+
+
+def has_writer(fd: int) -> bool | None:
+    """Return whether any process has the file open for writing, or has mapped it so. None means
+    that the system does not tell. ``fd`` is open for reading only.
+
+    Linux grants a read lease only without writers. One that comes in the moment until the lease is
+    given back must wait, so these calls keep the interpreter's lock. It also causes a signal, so
+    that is set to one which processes ignore.
+    """
+    if (set_lease := getattr(fcntl, "F_SETLEASE", None)) is None:
+        return None
+    control = _brief_calls().fcntl
+    if control(fd, _SET_SIGNAL, int(signal.SIGURG)) or control(fd, set_lease, fcntl.F_RDLCK):
+        return True if ctypes.get_errno() == errno.EAGAIN else None
+    control(fd, set_lease, fcntl.F_UNLCK)
+    return False
+
+
+@cache
+def _brief_calls() -> ctypes.PyDLL:
+    return ctypes.PyDLL(None, use_errno=True)
 
 
 def allocate(fd: int, size: int) -> None:

@@ -3,8 +3,9 @@
 Rules
 -----
 * A file counts once it has rested, so the start waits a moment if one was written just now.
-* A file that changes meanwhile gets as long again, to rest or to prove that it only grows.
-* Any other file, and all that an error hides, keeps the entry of the name's newest version.
+* A file that changes meanwhile gets as long again to rest. A log is taken as far as it goes.
+* Any other file, one that is half-written, and all that an error hides, keeps the entry of the
+  name's newest version.
 """
 
 from __future__ import annotations
@@ -17,9 +18,10 @@ from peer.files import scan
 from peer.files.hash_cache import change_time_in
 from peer.files.listing import ListedFile, Listing, SourceFile
 from peer.transfer.watching import settling
+from peer.transfer.watching.in_use import InUse, Logs
 from peer.transfer.watching.live.published import Published, Put, unproven
 from peer.transfer.watching.live.reading import Reader
-from peer.transfer.watching.live.waiting import Order, Reading
+from peer.transfer.watching.live.waiting import Order, Reading, never_rests
 from peer.transfer.watching.settling import EMPTY, any_file, is_file
 from peer.transfer.watching.tree import Tree
 from tracker_raft.errors import BadRequest, LocalError
@@ -44,9 +46,16 @@ class First(NamedTuple):
 class Beginning:
     """The start of the share of ``tree``. ``rehash`` and ``progress`` are as for a share."""
 
-    def __init__(self, tree: Tree, rehash: bool, progress: scan.HashProgress | None) -> None:
+    def __init__(
+        self,
+        tree: Tree,
+        logs: Logs,
+        in_use: InUse,
+        rehash: bool,
+        progress: scan.HashProgress | None,
+    ) -> None:
         self._tree, self._rehash, self._progress = tree, rehash, progress
-        self._kind = tree.kind
+        self._kind, self._logs, self._in_use = tree.kind, logs, in_use
         self._changed: set[str] = set()
         self._failed: dict[str, str] = {}
         self._wait_s = min(settling.QUIET_S, WAIT_MAX_S)
@@ -60,7 +69,7 @@ class Beginning:
         self._outwait_young_files()
         piece_bytes = piece_bytes_for(max((one.source.size for _, one in self._files()), default=0))
         while True:
-            published, batch = self._hashed(piece_bytes)
+            published, batch = self._hashed(piece_bytes, newest)
             self._require_top()
             unread = self._unread(published, batch)
             old = newest() if unread or tree.errors or self._changed - batch.keys() else None
@@ -94,7 +103,9 @@ class Beginning:
             time.sleep(left_s)
             self._changed.update(self._tree.look(at_all=True))
 
-    def _hashed(self, piece_bytes: int) -> tuple[Published, dict[str, Put]]:
+    def _hashed(
+        self, piece_bytes: int, newest: Callable[[], Manifest | None]
+    ) -> tuple[Published, dict[str, Put]]:
         tree = self._tree
         self._require_top()
         part = Listing(tree.top, False, None, self._kind)
@@ -107,7 +118,12 @@ class Beginning:
         at_rest = {path: one for path, one in part.files.items() if path not in self._failed}
         published = self._nothing(piece_bytes) if scanned is None else Published(scanned, at_rest)
         batch = self._watched({*self._changed}, piece_bytes)
-        if outdated := dict.fromkeys(self._changed & at_rest.keys(), Put(None)):
+        rested = {path: one for path, one in at_rest.items() if path not in self._changed}
+        read = {**rested, **{path: put.entry for path, put in batch.items()}}
+        held = self._in_use.half_written(read, newest)
+        self._failed |= held
+        batch = {path: put for path, put in batch.items() if path not in held}
+        if outdated := dict.fromkeys({*self._changed, *held} & at_rest.keys(), Put(None)):
             if self._kind is Kind.FILE:
                 published = self._nothing(piece_bytes)
             else:
@@ -119,28 +135,22 @@ class Beginning:
         return Published.without_entries(self._kind, piece_bytes)
 
     def _watched(self, paths: set[str], piece_bytes: int) -> dict[str, Put]:
-        """Return the entries of those changing files that now rest, or only grow."""
+        """Return the entries of those changing files that are logs, or now rest."""
         tree, found = self._tree, dict[str, Put]()
         files = {path: one for path in paths if type(one := tree.entries.get(path)) is ListedFile}
-        probes = self._read([Order(*one) for one in files.items()], piece_bytes)
-        probes = {path: one for path, one in probes.items() if one.hashed is not None}
+        orders = [Order(path, one, is_growing=path in self._logs) for path, one in files.items()]
+        resting: dict[str, bytes] = {}
+        for path, reading in self._read(orders, piece_bytes).items():
+            if (hashed := reading.hashed) is not None and reading.has_grown:
+                found[path] = Put(unproven(files[path], hashed.size), hashed.hashes, True)
+            elif hashed is not None and reading.is_unchanged:
+                resting[path] = hashed.hashes
         for _ in range(LOOKS):
-            if all(tree.entries.get(path) != files[path] for path in probes):
-                break
-            time.sleep(self._wait_s / LOOKS)
-            self._changed.update(tree.look(probes))
-        orders = []
-        for path, probe in probes.items():
-            now = tree.entries.get(path)
-            if now == files[path] and probe.is_unchanged and probe.hashed is not None:
-                found[path] = Put(now, probe.hashed.hashes)
-            elif type(now) is ListedFile and now.source.size > files[path].source.size:
-                orders.append(Order(path, now, probe.hashed, is_growing=True))
-        readings = self._read(orders, piece_bytes)
-        for path, file, *_ in orders:
-            if readings[path].has_grown and (hashed := readings[path].hashed) is not None:
-                found[path] = Put(unproven(file, hashed.size), hashed.hashes, True)
-        return found
+            if resting:
+                time.sleep(self._wait_s / LOOKS)
+                self._changed.update(tree.look(resting))
+            resting = {x: one for x, one in resting.items() if tree.entries.get(x) == files[x]}
+        return found | {path: Put(files[path], hashes) for path, hashes in resting.items()}
 
     def _read(self, orders: list[Order], piece_bytes: int) -> dict[str, Reading]:
         reader, cancel = Reader(piece_bytes), interrupting()
@@ -161,7 +171,7 @@ class Beginning:
         for path, file in self._files():
             if path not in published.entries and path not in batch:
                 is_restless = path in self._changed or path not in self._failed
-                restless = f"{file.source.path} keeps changing, and waits until it rests"
+                restless = never_rests(file.source.path, self._logs, path)
                 unread[path] = restless if is_restless else self._failed[path]
         for path, error in tree.errors.items():
             if path in tree.unread or not isinstance(error, BadRequest):

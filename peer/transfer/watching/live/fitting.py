@@ -4,7 +4,7 @@ Rules
 -----
 * An entry waits for the deletion of what is in its way, so that none lies below a file.
 * No deletion is published unless the version keeps a file that is really there. Otherwise the
-  folder would vanish one file at a time.
+  folder would vanish one file at a time. The user may allow that.
 """
 
 from __future__ import annotations
@@ -18,11 +18,18 @@ from peer.transfer.watching.settling import EMPTY, Entry, is_file
 Entries = Mapping[str, Entry]
 
 
-def fitting(ready: Batch, changed: Collection[str], published: Entries, present: Entries) -> Batch:
+def fitting(
+    ready: Batch,
+    changed: Collection[str],
+    published: Entries,
+    present: Entries,
+    *,
+    may_empty: bool = False,
+) -> Batch:
     """Return the part of ``ready`` that may be published. ``changed`` are the paths in which
     ``present`` differs from ``published``."""
     batch = _unblocked(ready, changed, published)
-    if _keeps_a_file(batch, published, present):
+    if may_empty or _keeps_a_file(batch, published, present):
         return batch
     rest = {
         path: put

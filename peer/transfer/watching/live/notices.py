@@ -11,11 +11,14 @@ from collections.abc import Container, Mapping
 from typing import Final
 
 from peer.transfer.watching import settling
+from peer.transfer.watching.in_use import IF_LOCK, IF_LOG, IF_UNUSED
 
 NAMED_MAX: Final = 5
 """The most entries that are named within :data:`settling.WARN_S`."""
 REMEMBERED_MIN: Final = 1_000
-_OUTCOME: Final = re.compile(r"[;.] [Nn]othing was shared")
+_OUTCOME: Final = re.compile(
+    rf"[;.] [Nn]othing was shared|(?=\. (?:{IF_LOG}|{IF_LOCK}|{IF_UNUSED}))"
+)
 
 
 class Notices:

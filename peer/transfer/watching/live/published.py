@@ -23,8 +23,8 @@ class Put(NamedTuple):
 
     entry: Entry | None
     hashes: bytes = b""
-    is_growth: bool = False
-    """Whether the file has only grown."""
+    joins_round: bool = False
+    """Whether it is the next part of a log, which shares its version with those of other logs."""
 
 
 Batch = Mapping[str, Put]

@@ -2,6 +2,7 @@
 
 A growing file has no stamps that prove anything. So its new bytes are read first, and then all its
 bytes. If both readings and the reference agree, the file has held them all at one time.
+Without a reference, all its bytes are new.
 """
 
 from __future__ import annotations
@@ -16,6 +17,7 @@ from peer.files.changing_files import Hashed
 from peer.files.hash_cache import is_settled, stamps_of
 from peer.files.holes import is_hole, zero_hash
 from peer.files.open_files import fill
+from peer.files.writers import Writers
 from peer.support.file_buffer import file_buffer
 from peer.transfer.watching.live.waiting import Order, Reading
 from tracker_raft.errors import LocalError
@@ -98,7 +100,8 @@ def _steps(order: Order, piece_bytes: int) -> Steps:
     try:
         fd = os.open(source.path, source.flags)
         try:
-            if reference is not None and order.is_growing:
+            Writers().note(source, fd)
+            if order.is_growing:
                 early, _ = yield from _hashes(fd, buffer, whole * piece_bytes, source.size, 0)
             end = reference.size if reference and rest else 0
             hashes, cut = yield from _hashes(fd, buffer, 0, source.size, end)
@@ -110,8 +113,8 @@ def _steps(order: Order, piece_bytes: int) -> Steps:
     except OSError as error:
         return Reading(error=f"cannot read {source.path}: {error.strerror}")
     is_unchanged, at = stamps == source.stamps, whole * HASH_BYTES
-    begins = reference is not None and hashes[:at] + cut == reference.hashes
-    has_grown = begins and (early == hashes[at:] if order.is_growing else is_unchanged)
+    begins = reference is None or hashes[:at] + cut == reference.hashes
+    has_grown = order.is_growing and begins and early == hashes[at:]
     hashed = Hashed(source.size, piece_bytes, hashes)
     return Reading(hashed, is_unchanged, has_grown, not is_settled(stamps, began_ns))
 

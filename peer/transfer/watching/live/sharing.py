@@ -9,14 +9,15 @@ from __future__ import annotations
 import logging
 import math
 import os
-from collections.abc import Iterable
-from contextlib import closing, suppress
+from collections.abc import Iterable, Mapping
+from contextlib import closing
 from typing import Final
 
 from peer.content.manifest import Kind, Manifest
 from peer.files import scan
 from peer.files.changing_files import ChangingFiles
-from peer.files.listing import ListedFile, Listing, list_path
+from peer.files.listing import ListedFile, Listing
+from peer.files.offered import list_path
 from peer.files.selection import Selection
 from peer.transfer.watching import settling, watcher
 from peer.transfer.watching.hashes import Hashes
@@ -27,13 +28,11 @@ from peer.transfer.watching.live.published import Batch
 from peer.transfer.watching.live.reading import Reader
 from peer.transfer.watching.live.waiting import Order, Waiting
 from peer.transfer.watching.own_name import NotWatchable
-from peer.transfer.watching.records import Recorder
-from peer.transfer.watching.settling import Changes, Settling, any_file
+from peer.transfer.watching.settling import Changes, any_file
 from peer.transfer.watching.succession import with_restart
 from peer.transfer.watching.tree import Tree
-from peer.transfer.watching.watcher import Watcher
-from tracker_raft.errors import LocalError, NotFound, P2PError, TooLarge
-from tracker_raft.protocol.commands import FileRecord
+from peer.transfer.watching.watcher import Start, Watcher
+from tracker_raft.errors import LocalError, P2PError, TooLarge
 from tracker_raft.support.backoff import backoff_s
 from tracker_raft.support.bounded import put_newest
 from tracker_raft.support.output.last_resort import always_heard
@@ -46,8 +45,6 @@ SENT_MAX: Final = 8
 """How many versions of unknown outcome are remembered."""
 LAST_LOOK_S: Final = 1.0
 """A share that ends lists its path once more, unless that takes longer than this."""
-MANIFEST_S: Final = 5.0
-"""How long a start without a record asks other peers for the newest manifest."""
 
 
 def live_listing(path: str | os.PathLike[str], follow_links: bool, selection: Selection) -> Listing:
@@ -70,42 +67,35 @@ class LiveWatcher(Watcher):
     is_live = True
 
     def _begin(
-        self,
-        path: str | os.PathLike[str],
-        follow_links: bool,
-        selection: Selection,
-        replace: bool,
-        rehash: bool,
-        progress: scan.HashProgress | None,
+        self, listing: Listing, errors: Mapping[str, P2PError], start: Start
     ) -> ChangingFiles:
-        errors: dict[str, P2PError] = {}
-        listing = list_path(path, follow_links, selection, errors)
-        self._top = listing.top
-        self._note_first_mistakes(listing)
-        self._tree = tree = Tree(listing, self._events, is_live=True)
-        if not (tree.has_files or errors):
-            self._require_not_emptied(self._top)
-        self._recorder = Recorder(self._name, listing)
-        tree.disks = self._recorder.mounts
-        self._newest: tuple[FileRecord | None, Manifest | None] | None = None
-        beginning = Beginning(tree, rehash, progress)
+        self._tree = tree = Tree(listing, self._events, self._disks, is_live=True)
+        if not errors:
+            self._require_not_emptied(listing)
+        beginning = Beginning(tree, self._logs, self._in_use, start.rehash, start.progress)
         first = beginning.first(self._newest_manifest)
         published, batch, unread = first
         if tree.kind is Kind.FILE and not (published.entries or batch):
             raise LocalError(f"{unread['']}; nothing was shared. Try again when that is over")
         scanned, now_s = published.after(batch), time.monotonic()
         self._published, self._kind = published, tree.kind
-        self._waiting = Waiting(published, tree, trusts_inodes=self._events.sees_all)
+        self._waiting = Waiting(
+            published,
+            tree,
+            self._logs,
+            trusts_inodes=self._events.sees_all,
+            may_empty=self._may_empty,
+        )
         self._waiting.done(batch, scanned, now_s)
-        self._require_no_false_deletion(first, replace=replace)
-        self._newest = None
+        self._require_no_false_deletion(first, replace=start.replace)
+        self._in_use.were_read(tree.entries)
         old, now = published.entries, tree.entries
         differing = [path for path in {*old, *now} if old.get(path) != now.get(path)]
         self._waiting.changed({path: (old.get(path), now.get(path)) for path in differing}, now_s)
         self._hashes = Hashes(self._top, scanned, beginning.read_from_ns)
         for young in self._hashes.unsure - self._waiting.paths():
             self._waiting.doubt(young, now_s)
-        self._settling = Settling(self._top, tree.kind, has_files=any_file(old))
+        self._settling = self._new_settling(tree.kind, has_files=any_file(old))
         self._reader, self._notices = Reader(scanned.manifest.piece_bytes), Notices()
         self._comparing: dict[str, Order] = {}
         """The orders that only tell what is left of the served versions."""
@@ -119,20 +109,6 @@ class LiveWatcher(Watcher):
         self._versions.see(differing, tree.file, now_s)
         return content
 
-    def _newest_manifest(self) -> Manifest | None:
-        """Return the manifest of the name's newest version, from a record or from other peers."""
-        if self._newest is None:
-            record = manifest = None
-            with suppress(NotFound):
-                record = self._client.lookup(self._name)
-                manifest = self._recorder.manifest(record.content)
-            if record is not None and manifest is None and self._owner is not None:
-                with suppress(P2PError):
-                    if self._client.peers(record.content).total:
-                        manifest = self._owner.list_files(record.content, deadline_s=MANIFEST_S)
-            self._newest = record, manifest
-        return self._newest[1]
-
     def _require_no_false_deletion(self, first: First, *, replace: bool) -> None:
         """Refuse a first version that may lack files of the newest one, although they exist."""
         record, manifest = self._newest or (None, None)
@@ -141,10 +117,11 @@ class LiveWatcher(Watcher):
         why = first.unread[min(first.unread)] if first.unread else ""
         if record.size and not any_file(first.published.entries):
             if not why:
-                self._require_not_emptied(self._top)
-            raise NotWatchable(
-                f"{why}. No other file is left, and {self._name} has some; nothing was shared"
-            )
+                self._require_not_emptied(self._tree.found.anew())
+            elif not self._may_empty:
+                raise NotWatchable(
+                    f"{why}. No other file is left, and {self._name} has some; nothing was shared"
+                )
         if manifest is None and why:
             unknown = (
                 f"{why}. Neither this machine nor a peer has the list of the files of "
@@ -170,13 +147,16 @@ class LiveWatcher(Watcher):
                 first_few([repr(path or self._top) for path in paths]),
             )
 
+    def _closed(self, paths: Iterable[str], now_s: float) -> list[str]:
+        for path in paths:
+            self._waiting.closed(path, now_s)
+        return []
+
     def _note(self, changes: Changes, hidden: Iterable[str], at_s: float, now_s: float) -> None:
         tree = self._tree
         self._waiting.changed(changes, at_s)
         for path in hidden:
             self._waiting.doubt(path, now_s)
-        for path in tree.take_closed().difference(changes):
-            self._waiting.closed(path, now_s)
         if (obstacles := ({*tree.errors}, {**tree.found.rules})) != self._obstacles:
             self._obstacles = obstacles
             self._waiting.review(now_s)
@@ -217,7 +197,7 @@ class LiveWatcher(Watcher):
         if self._is_paused:
             self._is_paused = False
             self._waiting.pause(now_s)
-            self._settling = Settling(self._top, self._kind, has_files=self._has_files())
+            self._settling = self._new_settling(self._kind, has_files=self._has_files())
         return 0.0
 
     def _has_files(self) -> bool:
@@ -239,7 +219,7 @@ class LiveWatcher(Watcher):
             return 0.0
         self._recover()
         now_s = time.monotonic()
-        troubles = self._errors() | dict(self._waiting.troubles())
+        troubles = self._errors() | dict(self._waiting.troubles(now_s))
         self._tell(self._notices.due(troubles, self._published.entries, now_s))
         if self._reader:
             return 0.0
@@ -255,20 +235,29 @@ class LiveWatcher(Watcher):
 
     def _planned(self) -> waiting.Plan:
         tree, reader = self._tree, self._reader
-        plan = self._waiting.plan(tree.being_written(), time.monotonic())
+        written = tree.being_written() | self._in_use.still_open()
+        plan = self._waiting.plan(written, time.monotonic())
         for order in reader.orders():
             is_compared = self._comparing.get(order.path) is order
             if not (self._waiting.wants(order) or (is_compared and tree.file(order.path))):
                 reader.drop(order.path)
                 self._versions.postpone(order.path)
         for order in plan.orders:
-            reader.add(order)
+            path, source, published = order.path, order.file.source, self._published_manifest
+            if why := self._in_use.why_waits(path, source, published, seems_open=path in written):
+                again_s = self._waiting.hold(order, why, time.monotonic())
+                plan = plan._replace(again_s=min(plan.again_s, again_s))
+            else:
+                reader.add(order)
         self._comparing = {path: one for path, one in self._comparing.items() if path in reader}
         for path in self._versions.take_due(tree.file):
             if path not in reader and isinstance(file := tree.entries[path], ListedFile):
                 reader.add(order := Order(path, file))
                 self._comparing[path] = order
         return plan
+
+    def _published_manifest(self) -> Manifest:
+        return self._published.scanned.manifest
 
     def _read(self) -> None:
         tree, cancelled = self._tree, self._scope.cancel.is_set
@@ -278,6 +267,7 @@ class LiveWatcher(Watcher):
         for order, reading in self._reader.work(lambda: time.monotonic() > until_s or cancelled()):
             path, source = order.path, order.file.source
             self._waiting.read(order, reading, time.monotonic())
+            self._in_use.were_read({path: order.file})
             if reading.hashed is None and not reading.error:
                 self._versions.postpone(path)
             else:
@@ -304,9 +294,7 @@ class LiveWatcher(Watcher):
             self._waiting.refuse_largest(batch, time.monotonic())
             return
         content = self._serve_live(scanned, self._settled, batch)
-        unread = (f"{self._top}/{path}" for path in tree.unread)
-        self._recorder.locate([*tree.directories(), *unread], awaits_disks=True)
-        tree.disks = self._recorder.mounts
+        self._recorder.locate()
         put_newest(self._sent, content.id, (batch, scanned), SENT_MAX)
         self._is_unfinished = True
         self._own.publish(content)

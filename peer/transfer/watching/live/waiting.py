@@ -5,9 +5,8 @@ Rules
 * Each entry has the waits of :mod:`..settling` for itself. Until then it keeps its last entry.
 * Deletions share one wait, so that a slow removal of everything is seen as that.
 * What cannot be listed or read has not gone, so it keeps its entry for as long as that lasts.
-* A file that never rests is published only if it has grown, and still begins with the bytes of an
-  earlier reading. All such files share one version in :data:`GROWING_S`. So do those that rest
-  between their lines, unless they have not grown for that long. People write at the end too.
+* A log need not rest: it is published as far as it goes. The next parts of all logs share one
+  version in :data:`GROWING_S`, a *round*. A new log that rests is published like any other file.
 * Once the bytes of a file have changed under equal stamps, it rests only if two readings agree.
 * A new entry waits for the ignore files above it, and the old name of a file for the new one.
   It then goes in the same version (:mod:`.renames`).
@@ -27,6 +26,7 @@ from peer.files.listing import ListedFile
 from peer.files.mistakes import IGNORE_FILE
 from peer.files.scan import Scanned
 from peer.transfer.watching import settling
+from peer.transfer.watching.in_use import Logs
 from peer.transfer.watching.live.fitting import fitting
 from peer.transfer.watching.live.published import Batch, Published, Put, above, unproven
 from peer.transfer.watching.live.renames import old_names
@@ -36,13 +36,7 @@ from tracker_raft.support.structs import dataclass
 
 GROWING_S: Final = 30.0
 GROWING_BYTES_S: Final = 20 * MIB
-"""Each proof of growth reads the whole file. A file is read so seldom that this rate holds."""
-TRIAL_S: Final = 10.0
-"""The time that a file gets to settle before it is read as a growing one. Unless it begins with its
-published bytes, it must then go on growing for as long again."""
-OVERWRITTEN_S: Final = 120.0
-"""That second time for a file that is written anew in place, and was not known to grow. It may be
-a slow save, whose beginning must not replace the whole last one."""
+"""Each new part of a log makes the share read all of it, but so seldom that this rate holds."""
 DELETIONS_S: Final = 300.0
 """The longest time for which a deletion waits for later ones."""
 RENAMED_S: Final = 60.0
@@ -51,8 +45,6 @@ AGREE_S: Final = 5.0
 """The least time between two readings that prove that a file rests, if its stamps do not."""
 RETRY_S: Final = 10.0
 """The pause after a file could not be read."""
-CHEAP_BYTES: Final = MIB
-"""The largest growing file that is read whenever it rests, to see whether it was edited."""
 BURST, QUIETS_PER_VERSION = 6, 5
 """After a burst of versions, they are this many quiet times apart."""
 TOO_LARGE: Final = (
@@ -97,7 +89,7 @@ class Reading(NamedTuple):
     is_unchanged: bool = False
     """Whether the file had its listed stamps to the end."""
     has_grown: bool = False
-    """Whether the file has held all these bytes at one time, and they extend the reference."""
+    """Whether a growing file has held all these bytes at one time."""
     is_young: bool = False
     """Whether it was so new that another write might have left it its stamps."""
     error: str = ""
@@ -116,10 +108,10 @@ class Plan(NamedTuple):
 class _Change:
     since_s: float
     changed_s: float
-    check_s: float
-    """The earliest time at which it is read as a growing file."""
+    check_s: float = -math.inf
+    """The earliest time at which a log is read again."""
     reference: Hashed | None = None
-    has_grown: bool = False
+    """The bytes with which a log is expected to begin."""
     order: Order | None = None
     ordered_s: float = 0.0
     put: Put | None = None
@@ -132,21 +124,37 @@ class _Change:
     unconfirmed: Hashed | None = None
     """The last reading of a file whose bytes have changed under equal stamps."""
     error: str = ""
+    held: str = ""
+    """Why the file is half-written, although it rests."""
+
+
+def never_rests(place: str, logs: Logs, path: str) -> str:
+    why = f"{place} keeps changing, and waits until it rests"
+    return why if path in logs else f"{why}. {logs.advice(path)}"
 
 
 class Waiting:
     """The entries in which ``present`` differs from ``published``. With ``trusts_inodes``, equal
-    stamps under another path mean the same file."""
+    stamps under another path mean the same file. With ``may_empty``, the last file may go."""
 
-    def __init__(self, published: Published, present: Present, *, trusts_inodes: bool) -> None:
+    def __init__(
+        self,
+        published: Published,
+        present: Present,
+        logs: Logs,
+        *,
+        trusts_inodes: bool,
+        may_empty: bool = False,
+    ) -> None:
         self._published, self._present, self._trusts_inodes = published, present, trusts_inodes
+        self._logs, self._may_empty = logs, may_empty
         self._changes: dict[str, _Change] = {}
         self._hidden: set[str] = set()
         """The published paths that an error hides."""
-        self._growing: dict[str, float] = {}
-        """The files whose last published change was growth, and when the next one may follow."""
+        self._large_logs: dict[str, float] = {}
+        """The logs that must skip some rounds, and until when."""
         self._round_s = self._version_s = -math.inf
-        """The earliest times of the next version with growing files, and of any next one."""
+        """The earliest times of the next round, and of any next one."""
         self._deleted_s = -math.inf
         """The time at which a published entry has last gone."""
         self._rules = {**present.rules}
@@ -171,15 +179,17 @@ class Waiting:
     def wants(self, order: Order) -> bool:
         return (change := self._changes.get(order.path)) is not None and change.order is order
 
-    def troubles(self) -> Iterator[tuple[str, str]]:
-        """Yield each file that cannot be read or has long been restless, and the reason."""
+    def troubles(self, now_s: float) -> Iterator[tuple[str, str]]:
+        """Yield each file that cannot be read or has long been in use, and the reason."""
         for path, change in self._changes.items():
             if change.error:
                 yield path, change.error
-            elif change.changed_s - change.since_s >= settling.WARN_S and not (
-                self._is_appended(path, change) or change.put
-            ):
-                yield path, f"{self._place(path)} keeps changing, and waits until it rests"
+            elif change.put or path in self._logs:
+                continue
+            elif change.held and now_s - change.since_s >= settling.WARN_S:
+                yield path, change.held
+            elif change.changed_s - change.since_s >= settling.WARN_S:
+                yield path, never_rests(self._place(path), self._logs, path)
 
     # -- what has happened ------------------------------------------------------------------------
 
@@ -199,11 +209,15 @@ class Waiting:
                 change.order, change.was_interrupted = None, True
             if not isinstance(now, ListedFile) or _size(now) < _size(before):
                 change.reference = change.order = change.put = None
-                change.has_grown, change.check_s = False, at_s + TRIAL_S
-            elif _size(now) > _size(before):
-                change.has_grown = True
-            if change.put is not None and not self._joins_round(path, change.put):
+                change.since_s = at_s if path in self._logs else change.since_s
+            if change.put is not None and not change.put.joins_round:
                 change.put = None
+
+    def hold(self, order: Order, why: str, now_s: float) -> float:
+        """Record that the file of an order is half-written, and return when to ask again."""
+        change = self._changes[order.path]
+        change.order, change.held, change.retry_s = None, why, now_s + settling.QUIET_S
+        return change.retry_s
 
     def doubt(self, path: str, now_s: float) -> None:
         """Record that the bytes of a file may have changed, although its stamps have not."""
@@ -248,11 +262,9 @@ class Waiting:
         return None
 
     def _new_change(self, path: str, now_s: float) -> _Change:
-        if self._growing.get(path, math.inf) <= now_s:
-            del self._growing[path]
-        check_s = max(now_s + TRIAL_S, self._growing.get(path, now_s))
-        change = self._changes[path] = _Change(now_s, now_s, check_s)
-        if _size(self._present.entries.get(path)) >= _size(self._published.entries.get(path)) > 0:
+        change = self._changes[path] = _Change(now_s, now_s)
+        now, old = self._present.entries.get(path), self._published.entries.get(path)
+        if _size(now) >= _size(old) > 0 and path in self._logs:
             change.reference = self._published.hashed(path)
         return change
 
@@ -262,19 +274,17 @@ class Waiting:
             return
         path, file, hashed = order.path, order.file, reading.hashed
         change, old = self._changes[path], self._published.entries.get(path)
-        change.order, change.error = None, reading.error
+        change.order, change.error, change.held = None, reading.error, ""
         earlier = change.unconfirmed or (self._published.hashed(path) if old == file else None)
         if reading.error:
             change.retry_s = now_s + RETRY_S + 10 * reading.spent_s
         elif order.is_growing:
-            change.reference, change.has_grown = hashed, False
-            is_in_place = isinstance(old, ListedFile) and old.inode == file.inode
-            is_overwritten = is_in_place and _size(old) > 0 and path not in self._growing
-            wait_s = OVERWRITTEN_S if is_overwritten and not reading.has_grown else TRIAL_S
-            change.check_s = now_s + max(wait_s, _size(file) / GROWING_BYTES_S)
-            change.put = None
+            change.check_s = now_s + max(settling.QUIET_S, _size(file) / GROWING_BYTES_S)
+            change.reference = change.put = None
             if hashed is not None and reading.has_grown:
-                change.put = Put(unproven(file, hashed.size), hashed.hashes, True)
+                is_whole = reading.is_unchanged and not reading.is_young
+                entry = file if is_whole else unproven(file, hashed.size)
+                change.reference, change.put = hashed, Put(entry, hashed.hashes, True)
         elif hashed is None or not reading.is_unchanged:
             change.changed_s = now_s
         elif reading.is_young and not change.was_young:
@@ -283,9 +293,7 @@ class Waiting:
             change.changed_s, change.unconfirmed = now_s, hashed
             change.retry_s = now_s + max(AGREE_S, 10 * reading.spent_s)
         else:
-            is_longer = reading.has_grown or _size(old) == 0 < hashed.size
-            is_growth = is_longer and isinstance(old, ListedFile) and old.inode == file.inode
-            change.put = Put(file, hashed.hashes, is_growth)
+            change.put = Put(file, hashed.hashes, _size(old) > 0 and path in self._logs)
 
     def refuse_largest(self, batch: Batch, now_s: float) -> None:
         """Record that the manifest with ``batch`` is too large. Its largest entries must wait."""
@@ -305,15 +313,12 @@ class Waiting:
         if scanned.encoded != self._published.scanned.encoded:
             gap_s = QUIETS_PER_VERSION * settling.QUIET_S
             self._version_s = max(self._version_s, now_s - (BURST - 1) * gap_s) + gap_s
-        if any(self._joins_round(path, put) for path, put in batch.items()):
-            self._round_s = now_s + GROWING_S
+            if any(put.joins_round for put in batch.values()):
+                self._round_s = now_s + GROWING_S
+        self._large_logs = {x: s for x, s in self._large_logs.items() if s > now_s}
         for path, put in batch.items():
-            if put.is_growth:
-                self._growing[path] = now_s + max(GROWING_S, _size(put.entry) / GROWING_BYTES_S)
-            elif path in self._growing:
-                old = self._published.hashed(path)
-                if old is None or old.hashes != put.hashes:
-                    del self._growing[path]
+            if put.joins_round and (pause_s := _size(put.entry) / GROWING_BYTES_S) > GROWING_S:
+                self._large_logs[path] = now_s + pause_s
         self._published.advance(batch, scanned)
         for path, put in batch.items():
             before = self._changes.pop(path, None)
@@ -350,8 +355,8 @@ class Waiting:
                 if change.order is None and (change.put is None or change.put.entry != now):
                     times.append(self._order(path, change, now, due_s, now_s))
                     orders += filter(None, [change.order])
-                if (put := change.put) is not None and self._joins_round(path, put):
-                    due_s = max(self._round_s, self._growing.get(path, now_s))
+                if (put := change.put) is not None and put.joins_round:
+                    due_s = self._next_round_s(path)
             if put is not None and due_s > now_s:
                 times.append(due_s)
             elif put is not None and self._change_of(path, now_s) is not None:
@@ -368,7 +373,7 @@ class Waiting:
         renamed = old_names(ready, self._changes, self._published, present)
         while True:
             both = {**ready, **dict.fromkeys(renamed, Put(None))}
-            batch = fitting(both, self._changes, published, present)
+            batch = fitting(both, self._changes, published, present, may_empty=self._may_empty)
             if all(new in batch for new in renamed.values()):
                 return batch
             renamed = {old: new for old, new in renamed.items() if new in batch}
@@ -403,40 +408,24 @@ class Waiting:
         self, path: str, change: _Change, now: ListedFile, settled_s: float, now_s: float
     ) -> float:
         """Give ``change`` an order if its file is to be read, or else return when that is."""
-        if change.reference is None:
-            growing_s = change.check_s if change.has_grown else math.inf
-        elif _size(now) > change.reference.size:
-            growing_s = max(change.check_s, self._round_s)
-        else:
-            growing_s = math.inf
-        if _size(now) > CHEAP_BYTES and self._is_appended(path, change):
-            settled_s = max(settled_s, self._round_s, self._growing[path])
-        if (at_s := min(settled_s, max(growing_s, change.retry_s))) > now_s:
+        at_s = settled_s
+        if _size(now) > 0 and path in self._logs:
+            earliest_s = change.since_s + settling.QUIET_S, change.check_s, change.retry_s
+            round_s = max(*earliest_s, self._next_round_s(path))
+            at_s = round_s if _size(self._published.entries.get(path)) > 0 else min(at_s, round_s)
+        if at_s > now_s:
             return at_s
         if not self._has_room(path, now):
             self._refuse(path, change, now_s)
             return change.retry_s
         is_growing = settled_s > now_s
-        reference = change.reference if is_growing else self._published.hashed(path)
+        reference = change.reference if is_growing else None
         change.order, change.ordered_s = Order(path, now, reference, is_growing), now_s
         change.was_closed = False
         return math.inf
 
-    def _is_appended(self, path: str, change: _Change) -> bool:
-        """Whether a file that is known to grow seems to have done so again."""
-        old, now = self._published.entries.get(path), self._present.entries.get(path)
-        if not (path in self._growing and isinstance(old, ListedFile)):
-            return False
-        is_intact = change.put is not None or (
-            change.reference is not None and change.reference.size == _size(old)
-        )
-        is_same = isinstance(now, ListedFile) and now.inode == old.inode
-        is_longer = _size(now) > _size(old) or (_size(now) == _size(old) and not old.stamps)
-        return is_intact and is_same and is_longer
-
-    def _joins_round(self, path: str, put: Put) -> bool:
-        is_part = isinstance(put.entry, ListedFile) and not put.entry.stamps
-        return put.is_growth and (is_part or path in self._growing)
+    def _next_round_s(self, path: str) -> float:
+        return max(self._round_s, self._large_logs.get(path, -math.inf))
 
     def _has_room(self, path: str, now: ListedFile) -> bool:
         scanned = self._published.scanned
@@ -457,7 +446,7 @@ class Waiting:
                 old_name = by_inode[now.inode]
                 until_s = self._changes[old_name].changed_s + RENAMED_S
                 is_shorter = _size(now) < _size(gone[old_name])  # a new file has got the inode
-                if not is_shorter and (now_s < until_s or change.order is not None):
+                if not is_shorter and (now_s < until_s or change.order is not None or change.held):
                     del ready[by_inode.pop(now.inode)]
                     times.append(max(until_s, now_s + settling.QUIET_S))
         return times
@@ -467,7 +456,7 @@ class Waiting:
         that one command makes one version."""
         first_s = min(min(due[path], now_s) for path in ready)
         until_s, at_s = first_s + settling.QUIET_S / 2, self._version_s
-        has_round = any(self._joins_round(path, put) for path, put in ready.items())
+        has_round = any(put.joins_round for put in ready.values())
         for path, change in self._changes.items():
             if change.order is not None:
                 if has_round and change.order.is_growing:

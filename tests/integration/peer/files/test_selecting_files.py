@@ -11,7 +11,7 @@ from fake_client import FakeClient
 
 from peer import Peer
 from peer.cli.group import main
-from peer.files.listing import list_path
+from peer.files.offered import list_path
 from peer.files.selection import Selection
 
 TREE = (

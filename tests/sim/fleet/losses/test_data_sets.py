@@ -329,6 +329,14 @@ def test_a_plain_push_replaces_only_the_jobs_that_began_before_it(world, is_late
     assert (world.files_of("latest") == files("new=1")) == is_later == (plain.error is None)
 
 
+@pytest.mark.parametrize("path", [{}, NOTHING])
+def test_a_job_removes_the_last_file_only_on_purpose(world, path):
+    terms = {"base": "d@latest", "tag": "latest", "remove": "*"}
+    error = world.start(path, "d", **terms).error
+    assert isinstance(error, NotPushed) and "the push leaves no files" in str(error)
+    assert world.start(path, "d", allow_empty=True, **terms).pushed
+
+
 # -- placed data sets -----------------------------------------------------------------------------
 
 

@@ -9,7 +9,7 @@ from destinations import download
 
 from peer.content.file_filter import compile_patterns, spelled_by
 from peer.files.listing import walk
-from peer.files.mistakes import patterns_from_outside
+from peer.files.mistakes import MistypedExclusion
 from peer.files.ownership import Ownership
 from peer.files.scan import scan
 from peer.files.selection import Selection
@@ -113,8 +113,8 @@ def test_an_update_keeps_the_twin_of_the_file_that_it_spells(tmp_path, typed, ot
 
 
 @each_pair
-def test_a_path_from_outside_gets_its_warning_in_both_forms(tmp_path, monkeypatch, typed, stored):
+def test_a_path_from_outside_is_refused_in_both_forms(tmp_path, monkeypatch, typed, stored):
     monkeypatch.chdir(tmp_path)
     write(tmp_path, ["docs/é.txt"], stored)
-    (said,) = patterns_from_outside(str(tmp_path / "docs"), [normalize(typed, "docs/é.txt")])
-    assert "matches nothing" in said
+    with pytest.raises(MistypedExclusion, match="matches nothing"):
+        walk("docs", False, Selection(exclude=normalize(typed, "docs/é.txt")))

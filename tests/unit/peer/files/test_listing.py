@@ -6,7 +6,7 @@ import shutil
 import pytest
 
 from peer.files.changes import change_since
-from peer.files.listing import list_path
+from peer.files.offered import list_path
 from peer.files.scan import hashed, scan
 from peer.files.selection import Selection
 from tracker_raft.errors import BadRequest, P2PError
@@ -97,19 +97,54 @@ def test_an_error_about_an_environment_names_the_cure(
     assert not caplog.messages
 
 
-def test_a_published_repository_or_environment_gets_a_warning(tmp_path, caplog):
-    make(tmp_path, [".git/HEAD", "sub/env/pyvenv.cfg", ".github/x"])
+def test_a_published_environment_gets_a_warning(tmp_path, caplog):
+    make(tmp_path, ["sub/env/pyvenv.cfg", ".github/x"])
     listed(tmp_path)
-    first, second = caplog.messages
-    assert "--exclude .git," in first
-    assert "--exclude sub/env," in second
+    (warning,) = caplog.messages
+    assert "--exclude sub/env," in warning
 
 
-def test_a_pattern_from_the_working_directory_gets_a_warning(tmp_path, monkeypatch):
-    make(tmp_path, ["p/a", "p/secret"])
+@pytest.mark.parametrize(
+    ("pattern", "meant"),
+    [
+        ("p/secret.csv", "/secret.csv"),
+        ("./p/secret.csv", "/secret.csv"),
+        ("{}/p/secret.csv", "/secret.csv"),
+        ("~/p/secret.csv", "/secret.csv"),
+        ("p/sub/", "/sub"),
+        ("p/*.csv", "'/*.csv'"),
+    ],
+)
+def test_an_exclusion_from_the_working_directory_is_refused(tmp_path, monkeypatch, pattern, meant):
+    make(tmp_path, ["p/a", "p/secret.csv", "p/sub/b"])
     monkeypatch.chdir(tmp_path)
-    (warning,) = listed("p", exclude="p/secret").warnings
-    assert warning.endswith("Write /secret")
+    monkeypatch.setenv("HOME", str(tmp_path))
+    with pytest.raises(BadRequest) as refusal:
+        listed("p", exclude=pattern.format(tmp_path))
+    assert f"Write {meant};" in str(refusal.value)
+    assert len(listed("p", exclude=meant.strip("'")).files) == 2
+
+
+@pytest.mark.parametrize("pattern", ["p/pay [2026].csv", "pay [2026].csv"])
+def test_an_exclusion_whose_brackets_miss_their_file_is_refused(tmp_path, monkeypatch, pattern):
+    make(tmp_path, ["p/a", "p/pay [2026].csv"])
+    monkeypatch.chdir(tmp_path)
+    with pytest.raises(BadRequest, match=r"Write '/pay \[\[\]2026\].csv'"):
+        listed("p", exclude=pattern)
+    assert [*listed("p", exclude=["/pay [[]2026].csv", "*.py[co]"]).files] == ["a"]
+
+
+def test_an_exclusion_that_may_be_right_is_accepted(tmp_path, monkeypatch):
+    make(tmp_path, ["p/a", "p/tests/b", "p/p/tests/c"])
+    monkeypatch.chdir(tmp_path)
+    assert {*listed("p", exclude=["p/tests", "p/absent"]).files} == {"a", "tests/b"}
+
+
+def test_an_inclusion_from_the_working_directory_gets_a_warning(tmp_path, monkeypatch):
+    make(tmp_path, ["p/a", "p/b"])
+    monkeypatch.chdir(tmp_path)
+    (warning,) = listed("p", include=["a", "p/b"]).warnings
+    assert warning.endswith("Write /b")
 
 
 @pytest.mark.parametrize(

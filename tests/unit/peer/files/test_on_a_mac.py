@@ -19,7 +19,7 @@ from peer.files.final_name import move_to_new
 from peer.files.swapping import swap
 from peer.files.volume import exchanges_names
 from tracker_raft.errors import LocalError
-from tracker_raft.support.system import inotify, syscalls
+from tracker_raft.support.system import file_systems, inotify, syscalls
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="Linux plays the kernel of macOS")
 
@@ -91,7 +91,9 @@ def test_a_rename_is_atomic_where_the_volume_declares_it(volume, tmp_path, is_ab
 
 
 def test_mounts_are_known_without_proc(tmp_path, monkeypatch):
-    listed = [SimpleNamespace(mountpoint=str(tmp_path / "a stick"), fstype="exfat")]
+    listed = [
+        SimpleNamespace(mountpoint=str(tmp_path / "a stick"), fstype="exfat", device="/dev/disk4")
+    ]
     monkeypatch.setattr(mounts, "MOUNTS", tmp_path / "missing")
     monkeypatch.setattr(psutil, "disk_partitions", lambda **how: listed * how["all"])
     monkeypatch.setattr(sys, "platform", "darwin")
@@ -110,5 +112,6 @@ def test_a_folder_that_the_finder_has_locked_is_refused_at_the_start(tmp_path, m
 
 
 def test_no_statfs_of_linux_is_read_without_inotify(monkeypatch):
-    monkeypatch.setattr(ctypes, "CDLL", lambda _: SimpleNamespace(statfs=pytest.fail))
+    monkeypatch.setattr(sys, "platform", "darwin")
+    monkeypatch.setattr(file_systems, "_library", pytest.fail)
     assert not inotify.Inotify().sees_all(b"/")

@@ -9,7 +9,7 @@ import pytest
 from waiting import wait_until
 
 from peer.files import scan
-from peer.files.listing import list_path
+from peer.files.offered import list_path
 from peer.files.open_files import OpenFiles
 from peer.files.selection import Selection
 from peer.files.shared_files import SharedFiles

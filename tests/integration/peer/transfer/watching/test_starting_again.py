@@ -5,12 +5,13 @@ import shutil
 
 import pytest
 from click.testing import CliRunner
+from mount_table import MountTable
 from waiting import wait_until
 
 import peer
 from peer.cli.share import share
 from peer.cli.uninstalling import layouts
-from peer.files import hash_cache, mounts
+from peer.files import hash_cache
 from peer.transfer.watching import own_name, records, settling
 from tracker_raft import Conflict, OutcomeUnknown
 from tracker_raft.testing import placeholder
@@ -73,12 +74,15 @@ def test_each_difference_stops_it_and_is_named(ann, docs, state, monkeypatch):
         with pytest.raises(Conflict, match=reason):
             run(path, **{"exclude": "*.key", **options})
 
-    with monkeypatch.context() as patch:
-        patch.setattr(os.path, "ismount", lambda path: str(path) in ("/", str(docs)))
-        run(docs, exclude="*.key")
+    (table := MountTable(state.with_name("mountinfo"), monkeypatch)).mount(docs)
+    run(docs, exclude="*.key")
     edit(docs)
-    refused("on a disk at .*docs. To go on with it, mount")
-    monkeypatch.setattr(os.path, "ismount", lambda _: True)
+    table.unmount(docs)
+    refused("the disk at .*docs is no longer mounted. To go on with it, mount")
+    refused("did not have --follow-links, and had other disks", follow_links=True)
+    table.mount(docs, "server:/b")
+    refused("another disk is mounted at .*docs. To go on with it, mount")
+    table.mount(docs)
     refused(r"had --exclude '\*.key'. To go on with it, start it as before", exclude=())
     refused("did not have --include report", include="report")
     refused("did not have --follow-links", follow_links=True)
@@ -124,9 +128,7 @@ def test_the_command_warns_of_replace_only_if_that_publishes_more(ann, docs):
 
 @pytest.mark.parametrize("how", ["at the start", "later", "behind a symlink"])
 def test_a_missing_disk_below_the_folder_stops_it(ann, docs, tmp_path, monkeypatch, how):
-    def mount(*points):
-        monkeypatch.setattr(mounts, "_mounts", lambda: dict.fromkeys(map(bytes, points), b"ext4"))
-
+    table = MountTable(tmp_path / "mountinfo", monkeypatch)
     is_linked, skipped = how == "behind a symlink", docs / "skipped"
     options = {"exclude": "skipped", "follow_links": is_linked}
     (disk := (tmp_path if is_linked else docs) / "photos/disk").mkdir(parents=True)
@@ -134,17 +136,19 @@ def test_a_missing_disk_below_the_folder_stops_it(ann, docs, tmp_path, monkeypat
     if is_linked:
         (docs / "photos").symlink_to(disk.parent)
     monkeypatch.setattr(settling, "QUIET_S", 0.05)
-    mount(skipped, *([] if how == "later" else [disk]))
+    for point in [skipped] if how == "later" else [skipped, disk]:
+        table.mount(point)
     with ann.share(docs, watch=True, **options) as shared:
         if how == "later":
-            mount(skipped, disk)
+            table.mount(disk)
             (disk / "photo").touch()
             wait_until(lambda: shared.version == 2, "the new version")
     edit(docs)
-    mount(skipped)
-    with pytest.raises(Conflict, match=f"on a disk at {disk}. To go on with it, mount"):
+    table.unmount(disk)
+    with pytest.raises(Conflict, match=f"{disk} is no longer mounted. To go on with it, mount"):
         run(docs, **options)
-    mount(disk)
+    table.mount(disk)
+    table.unmount(skipped)
     assert run(docs, **options) == shared.version + 1
 
 

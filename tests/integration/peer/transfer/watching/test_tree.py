@@ -19,6 +19,7 @@ from peer.tasks import path_events
 from peer.tasks.directory_watch import DirectoryWatch
 from peer.transfer.watching import hashes
 from peer.transfer.watching.hashes import Hashes
+from peer.transfer.watching.known_disks import KnownDisks
 from peer.transfer.watching.settling import entries_of
 from peer.transfer.watching.tree import Tree
 from tracker_raft.config import MIB
@@ -38,7 +39,8 @@ class Followed:
         self.terms = top, follow_links, selection or Selection((), "*.tmp")
         first, began_ns = walk(*self.terms), time.time_ns()
         self.hashes = Hashes(first.top, scan.hashed(first, False, None), began_ns)
-        self.tree = Tree(first, ends.enter_context(closing(DirectoryWatch(lambda: None))))
+        watch = ends.enter_context(closing(DirectoryWatch(lambda: None)))
+        self.tree = Tree(first, watch, KnownDisks(first))
         self.hashes.note(self.tree.look())
 
     def look(self):

@@ -100,7 +100,7 @@ def test_a_vanished_folder_is_not_published_and_is_served_again(ann, docs, caplo
 
     shared.close()
     shutil.rmtree(docs / "sub")
-    with pytest.raises(Conflict, match="disk is mounted"):
+    with pytest.raises(Conflict, match="Is its disk mounted"):
         ann.share(docs, watch=True, replace=True)
 
 
@@ -196,10 +196,10 @@ def test_it_leaves_out_its_own_output_and_warns_of_later_mistakes(ann, docs, cap
     finally:
         os.dup2(kept, 2)
         os.close(kept)
-    (docs / ".git").mkdir()
-    save(docs / ".git/HEAD", "ref")
-    wait_until(lambda: files(ann) == {"sub/report", ".git/HEAD"}, "the new version")
-    assert "docs/.git is" in caplog.text and "other options needs --replace" in caplog.text
+    (docs / "env").mkdir()
+    save(docs / "env/pyvenv.cfg", "home")
+    wait_until(lambda: files(ann) == {"sub/report", "env/pyvenv.cfg"}, "the new version")
+    assert "docs/env is" in caplog.text and "other options needs --replace" in caplog.text
 
 
 @pytest.mark.parametrize("mode", ["watch", "live"])

@@ -23,7 +23,9 @@ def job(path, placed="m@stable", on="a", label="first", holders="ab", **more):
         copies=lambda _: SimpleNamespace(holders=tuple(holders)),
         placements=lambda _: [SimpleNamespace(name=placed)],
         rollout=lambda name: Rollout(name, None, hosts),
-        lookup=lambda _: SimpleNamespace(version=1, size=100),
+        lookup=lambda _: SimpleNamespace(
+            versioned="m@v1", size=100, content=b"1", piece_bytes=2**19
+        ),
         signer_refusal=lambda *_: "run trust",
     )
     peer = SimpleNamespace(client=client, listen=lambda: None)

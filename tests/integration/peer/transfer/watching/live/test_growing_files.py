@@ -25,7 +25,7 @@ def is_prefix(live, path):
 @pytest.mark.parametrize("interval_s", [1, 5])
 def test_all_logs_share_one_version_in_half_a_minute(live, docs, caplog, interval_s):
     (docs / "large").write_bytes(DATA)
-    live.start()
+    live.start(logs=["note", "large", "open"])
     ends = [live.every(interval_s, lambda: append(docs / "note"))]
     live.run(7)
     ends.append(live.every(interval_s, lambda: append(docs / "large")))
@@ -46,16 +46,21 @@ def test_all_logs_share_one_version_in_half_a_minute(live, docs, caplog, interva
 
 
 def test_a_colleague_fetches_the_published_part_of_a_log(live, docs, tmp_path):
-    (docs / "log").write_bytes(DATA)
-    live.every(1, lambda: append(docs / "log"))
+    (docs / "job.log").write_bytes(DATA)
+    live.every(1, lambda: append(docs / "job.log"))
     live.start().run(40)
-    assert len(DATA) < live.sizes["log"] < (docs / "log").stat().st_size and live.served.complete
+    assert (
+        len(DATA) < live.sizes["job.log"] < (docs / "job.log").stat().st_size
+        and live.served.complete
+    )
     copy = peer.fetch("docs", tmp_path / "copy").path
-    assert (copy / "log").read_bytes() == (docs / "log").read_bytes()[: live.sizes["log"]]
+    assert (copy / "job.log").read_bytes() == (docs / "job.log").read_bytes()[
+        : live.sizes["job.log"]
+    ]
 
 
 def test_a_log_delays_neither_a_save_nor_a_first_added_line(live, docs):
-    live.every(1, lambda: append(docs / "log"))
+    live.every(1, lambda: append(docs / "job.log"))
     live.start().run(33)
     append(docs / "note")
     assert live.run(3).has("note", b"onea line\n")
@@ -64,7 +69,7 @@ def test_a_log_delays_neither_a_save_nor_a_first_added_line(live, docs):
 
 
 def test_a_diary_is_published_at_each_save_beside_a_log(live, docs):
-    live.every(1, lambda: append(docs / "log"))
+    live.every(1, lambda: append(docs / "job.log"))
     live.start().run(33)
     for _ in range(4):
         append(docs / "note")
@@ -108,7 +113,7 @@ def test_a_log_whose_new_part_changes_during_the_reading_is_not_published(live, 
             overwrite(docs / "note", bytes([next(numbers)]), PIECE + 5)
 
     numbers = count()
-    live.start().on_read = edit
+    live.start(logs="note").on_read = edit
     append(docs / "note", DATA)
     live.every(1, lambda: append(docs / "note"))
     assert len(live.run(60).versions) == 1 and live.read_bytes
@@ -116,24 +121,25 @@ def test_a_log_whose_new_part_changes_during_the_reading_is_not_published(live, 
 
 @pytest.mark.parametrize("how", ["rotated", "truncated"])
 def test_a_log_goes_on_after_it_was(live, docs, how):
-    (docs / "log").write_bytes(b"old\n" * 20)
-    live.every(1, lambda: append(docs / "log"))
+    (docs / "job.log").write_bytes(b"old\n" * 20)
+    live.every(1, lambda: append(docs / "job.log"))
     live.start().run(35)
-    (docs / "log").rename(docs / "log.1") if how == "rotated" else (docs / "log").write_text("")
-    assert is_prefix(live.run(35), "log") and live.sizes["log"]
+    (docs / "job.log").rename(docs / "log.1") if how == "rotated" else (
+        docs / "job.log"
+    ).write_text("")
+    assert is_prefix(live.run(35), "job.log") and live.sizes["job.log"]
 
 
 def test_a_slow_save_does_not_replace_the_last_one_by_its_beginning(live, docs):
     live.start()
     (docs / "note").write_text("")
     live.every(1, lambda: append(docs / "note"))
-    assert len(live.run(120).versions) == 1
-    assert is_prefix(live.run(15), "note") and len(live.versions) == 2
+    assert len(live.run(600).versions) == 1
 
 
 def test_a_single_log_is_shared_from_the_start(live, docs):
     live.every(1, lambda: append(docs / "note"))
-    first = live.start(docs / "note").sizes[""]
+    first = live.start(docs / "note", logs="*").sizes[""]
     assert live.run(31).sizes[""] > first > 3
     assert (docs / "note").read_bytes().startswith(live.sent(""))
 
@@ -141,8 +147,8 @@ def test_a_single_log_is_shared_from_the_start(live, docs):
 @pytest.mark.parametrize("interval_s", [1, 3])
 def test_a_large_log_is_read_at_a_bounded_rate(live, docs, monkeypatch, interval_s):
     monkeypatch.setattr(waiting, "GROWING_BYTES_S", len(DATA) / 100)
-    (docs / "log").write_bytes(DATA)
-    live.start().every(interval_s, lambda: append(docs / "log"))
+    (docs / "job.log").write_bytes(DATA)
+    live.start().every(interval_s, lambda: append(docs / "job.log"))
     live.run(40).read_bytes = 0
     live.run(310)
     assert [round(gap, -1) for gap in gaps(live)[-3:]] == [100] * 3

@@ -29,7 +29,7 @@ def test_it_starts_whatever_is_in_use_or_unreadable(live, docs, caplog):
     (docs / "closed").chmod(0)
     restless(live, docs / "db")
     live.every(1, lambda: append(docs / "log"))
-    assert {*live.start().sizes} == {"note", "log"} and live.served.complete
+    assert {*live.start(logs="log").sizes} == {"note", "log"} and live.served.complete
     live.run(100)
     assert len(caplog.messages) == 4 and caplog.text.count("It is left out") == 4
 
@@ -130,7 +130,7 @@ def test_a_start_without_a_readable_file_keeps_the_last_version(live, docs):
     assert {*live.run(11).sizes} == {"sub/report"}
     live.stop()
     shutil.rmtree(docs / "sub")
-    with pytest.raises(Conflict, match="disk is mounted"):
+    with pytest.raises(Conflict, match="Is its disk mounted"):
         live.start(replace=True)
 
 

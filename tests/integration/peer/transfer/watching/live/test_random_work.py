@@ -26,6 +26,7 @@ from tracker_raft import Conflict, OutcomeUnknown
 pytestmark = [pytest.mark.full, pytest.mark.tracker_cluster(nodes=1)]
 PIECE = 16_384
 PATHS = ["a", "b", "note", "sub", "sub/a", "sub/report", "a/a", "a/b", "sub/a/b"]
+LOGS = ["/a", "report"]
 STEPS = 50
 
 
@@ -87,7 +88,8 @@ class Work:
         assert manifest.files or manifest.links, "the folder has vanished"
         sources = self.live.peer._service.contents[manifest.id].scanned.sources
         for file, source in zip(manifest.files, sources, strict=True):
-            is_part = not source.stamps
+            is_log = file.path.partition("/")[0] == "a" or file.path.endswith("report")
+            is_part = is_log and not source.stamps
             states = self.states[file.path]
             held = {data[: file.size] if is_part else data for data in states}
             fitting = [hashes_of(data, PIECE) for data in held if len(data) == file.size]
@@ -198,7 +200,7 @@ class Work:
         self.loses_reply, self.wait_s = False, 0.0
         self.live.now_s += 1
         try:
-            self.live.start()
+            self.live.start(logs=LOGS)
         except Conflict as error:
             is_empty = "has no files" in str(error) or "No other file is left" in str(error)
             assert is_empty or self.has_lost_record, error
@@ -206,7 +208,7 @@ class Work:
             self.do(self.save, "b")
             self.before = None  # the owner has accepted the warning
             self.has_lost_record = self.is_disk_full
-            self.live.start(replace=True)
+            self.live.start(replace=True, logs=LOGS)
         self.wait_s = settling.AFTER_DELETION_S
 
     def rest(self):

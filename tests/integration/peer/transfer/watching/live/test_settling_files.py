@@ -56,10 +56,10 @@ def test_a_deleted_an_emptied_and_an_open_file_have_their_own_waits(live, docs):
     (docs / "note").write_text("")
     (docs / "new").write_text("new")
     with (docs / "sub/report").open("r+b", buffering=0) as file:
-        file.write(b"REPORT!")
+        file.write(b"REPORT")
         assert live.run(9).sizes == {"gone": 4, "new": 3, "note": 3, "sub/report": 6}
         assert live.run(10).sizes == {"new": 3, "note": 0, "sub/report": 6}
-        assert equals_folder(live.run(1))
+        assert live.has("sub/report", b"report") and equals_folder(live.run(1))
 
 
 @pytest.mark.parametrize("how", ["unreadable", "absolute symlink", "socket", "pipe"])
@@ -152,12 +152,13 @@ def test_a_new_file_does_not_hasten_the_deletion_of_another(live, docs):
 
 
 def test_the_old_name_of_a_log_waits_for_the_new_one(live, docs):
-    live.start()
+    live.start(logs="log")
     (docs / "note").rename(docs / "log")
     live.every(1, lambda: append(docs / "log"))
-    live.run(25)
+    live.run(35)
     assert [{"note", "log"} & {f.path for f in one.files} for _, one in live.versions] == [
         {"note"},
+        {"note", "log"},
         {"log"},
     ]
 
@@ -335,7 +336,7 @@ def test_it_works_without_notifications(live, docs, monkeypatch):
 
     add = Inotify.add
     monkeypatch.setattr(Inotify, "add", limited)
-    live.start().every(1, lambda: append(docs / "log"))
+    live.start(logs="log").every(1, lambda: append(docs / "log"))
     (docs / "note").write_text("two")
     (docs / "sub").chmod(0)
     assert live.run(4).has("note", b"two")
@@ -343,12 +344,13 @@ def test_it_works_without_notifications(live, docs, monkeypatch):
 
 
 def test_bytes_that_change_under_their_stamps_are_published(live, docs):
+    live.start()
     with (docs / "note").open("r+b") as file, mmap.mmap(file.fileno(), 0) as mapped:
         mapped[:] = b"one"  # only the first write to a page changes the stamps
-        live.start().run(1)
+        live.run(45)
         mapped[:] = b"two"
         assert live.sent("note") is None
-        assert live.run(8).has("note", b"two") and live.served.complete
+        assert live.run(45).has("note", b"two") and live.served.complete
 
 
 def test_a_file_that_keeps_changing_under_its_stamps_waits_until_it_rests(live, docs, caplog):
@@ -356,16 +358,18 @@ def test_a_file_that_keeps_changing_under_its_stamps_waits_until_it_rests(live, 
         mapped[:] = b"%03d" % next(numbers)
         assert live.sent("note") is None and live.sent("sub/report") == b"report"
 
+    live.start()
     with (docs / "note").open("r+b") as file, mmap.mmap(file.fileno(), 0) as mapped:
         mapped[:], numbers = b"one", count()
-        end = live.start().run(1).every(1, write_and_ask)
+        end = live.run(45).every(1, write_and_ask)
         assert len(live.run(90).versions) == 1 and caplog.text.count("note keeps changing") == 1
         end()
-        assert equals_folder(live.run(11)) and len(live.versions) == 2
+        assert equals_folder(live.run(45)) and len(live.versions) == 2
 
 
 @pytest.mark.parametrize("top", ["", "note"])
 def test_the_last_write_through_a_mapping_is_published_after_the_close(live, docs, top):
+    live.start(docs / top).stop()
     with (docs / "note").open("r+b") as file, mmap.mmap(file.fileno(), 0) as mapped:
         mapped[:] = b"one"
         live.start(docs / top).run(30)
