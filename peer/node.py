@@ -485,14 +485,12 @@ class Peer(FleetCalls, OriginCalls):
         deadline_s: Duration | None = None,
         stop: Callable[[float], bool] | None = None,
     ) -> bool:
-        """Wait until other peers have downloaded a version completely.
+        """Wait until other peers have a complete copy of a version, and are alive together.
 
-        A peer counts once one of the call's requests has seen it with a complete copy, even if it
-        leaves later. So the call can miss a peer that fetches without ``seed``, or that leaves at
-        once. While no tracker answers, the call keeps waiting.
-
-        A copy that is older than the call, at a peer with your own key, may be that of a killed
-        run. It counts if that peer accepts a connection, or is still listed after two minutes.
+        The trackers list a killed peer for another minute. So each peer must answer a dial, or
+        renew its lease, after the last of them was listed. For one that cannot be dialled, as
+        behind a router, that takes about 20 s. A peer that fetches without ``seed``, or that has
+        left, does not count. While no tracker answers, the call keeps waiting.
 
         Args:
             content: ``NAME@TAG``, ``NAME@vN``, a record or a content id.
@@ -507,6 +505,7 @@ class Peer(FleetCalls, OriginCalls):
 
         Raises:
             BadRequest: An argument is invalid.
+            NotFound: The tag or version does not exist.
 
         Example:
             >>> with peer.Peer() as one:
@@ -534,10 +533,9 @@ class Peer(FleetCalls, OriginCalls):
                 content = self.trackers.lookup(content).content
         polls = await_copies(
             self.trackers,
-            self.id,
+            self._service.dialler(),
             content_bytes(content),
             copies,
-            own_address=self.address,
             poll_s=in_seconds(poll_s),
             deadline_s=in_seconds(deadline_s),
             wait=stop,

@@ -28,7 +28,7 @@ LATER_FIELDS = {
     "report_agent": " codes=()",
     "versions": " before=0",
     "list": " match=''",
-    "peers": " zone=''",
+    "peers": " zone='' leases=False",
     "place": " ahead=False at_once=0 at_once_percent=0 soak_ms=None",
     "agents": " with_keys=False",
     "publish": " meta='' clear_meta=False expected_newest=0 gives_up=0",

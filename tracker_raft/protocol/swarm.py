@@ -154,6 +154,9 @@ class Peers(Operation):
     The peers of ``zone`` come before all others, its partial ones in the order of their joins. The
     reply then repeats ``zone``, which trackers before 0.9.0 ignore. Its ``only_peer`` names the
     zone's peer if there is only one.
+
+    ``leases``: the reply also maps each of its complete peers to the logical time of the last
+    renewal and the length of its lease, in milliseconds. Trackers before 0.11.0 ignore that.
     """
 
     content: bytes
@@ -161,10 +164,12 @@ class Peers(Operation):
     skip: int = 0
     ticket: bool = False
     zone: str = ""
+    leases: bool = False
 
     def __post_init__(self) -> None:
         check_content("content", self.content)
         check_int("limit", self.limit, 1, 200)
+        check_bool("leases", self.leases)
         check_int("skip", self.skip, 0, INTEGER_MAX)
         check_bool("ticket", self.ticket)
         check_text("zone", self.zone, LABEL_BYTES_MAX)

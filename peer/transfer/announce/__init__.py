@@ -10,7 +10,7 @@
 * :mod:`file_monitor`: withdraws shared files that have changed. :mod:`file_events` spares
   it most checks of large contents.
 * :mod:`tracker_location`: where the trackers are, and how this machine reaches them.
-* :mod:`other_seeders`: counts complete copies at other peers.
+* :mod:`other_seeders`: waits for complete copies at other peers, and :mod:`holders` counts them.
 * :mod:`.some_files` serves the files that a push adds to a base.
 * :mod:`invited`: connects to peers that cannot connect to this one.
 """

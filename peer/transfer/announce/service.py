@@ -26,6 +26,7 @@ from peer.trackers import Trackers
 from peer.transfer.announce.equal_copies import combined
 from peer.transfer.announce.file_monitor import FileMonitor
 from peer.transfer.announce.lease import PeerLease
+from peer.transfer.announce.other_seeders import Dialler
 from peer.transfer.announce.place import ListenAddress, local_address
 from peer.transfer.announce.tracker_location import TrackerLocation
 from peer.transfer.delta.base import FindBase
@@ -432,6 +433,10 @@ class SharingService:
     def child_scope(self) -> Scope:
         """Return a scope for tasks that end with this service at the latest."""
         return self._scope.child()
+
+    def dialler(self) -> Dialler:
+        """Return this peer as one that asks others for their copies."""
+        return Dialler(self._peer, self._tls, self._location.any_local, self.child_scope())
 
     def release(self, content: bytes, holder: Hashable) -> None:
         """End the hold of ``holder``, and stop serving the content if that was the last one. It is

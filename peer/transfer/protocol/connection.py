@@ -21,6 +21,7 @@ from tracker_raft.support.net.own_addresses import is_own
 from tracker_raft.support.net.same_machine import stays_here
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system import syscalls
+from tracker_raft.support.system.cancel import Cancel
 
 LOOK_UP_S = 3.0
 """Default limit for resolving a name."""
@@ -100,8 +101,8 @@ class PeerConnection:
         self._is_aborted = False
         self.stays_here = channel.stays_here
         """Whether the peer is on this machine."""
-        self.features: frozenset[str] = frozenset()
-        """What the peer has offered in its hello."""
+        self.peer, self.features = "", frozenset[str]()
+        """The id that the peer has given in its hello, and what it has offered."""
         self.round_trip_s = 0.0
         """The shortest time that the peer took to answer, or 0.0 before its first answer."""
         self.was_invited = False
@@ -118,11 +119,12 @@ class PeerConnection:
         progress_timeout_s: float,
         progress_bytes_min: int,
         allowed: AddressCheck = allow_all,
+        cancel: Cancel | None = None,
     ) -> PeerConnection:
         """Connect to the peer at ``address``. Raises :class:`NotDialled` if ``allowed`` refuses all
         addresses of its name."""
         return cls(
-            in_the_clear(_connect(address, connect_timeout_s, allowed)),
+            in_the_clear(_connect(address, connect_timeout_s, allowed, cancel)),
             progress_timeout_s=progress_timeout_s,
             progress_bytes_min=progress_bytes_min,
         )
@@ -163,7 +165,9 @@ class PeerConnection:
         assert not requests or self.principal is not None
         begun_s = time.monotonic()
         self.send(messages.encode_request(0, messages.Hello(PEER_PROTOCOL_VERSION, own)) + requests)
-        self.features = messages.parse_hello(messages.parse_reply(0, self.receive_frame()))
+        self.peer, self.features = messages.parse_hello(
+            messages.parse_reply(0, self.receive_frame())
+        )
         took_s = time.monotonic() - begun_s
         self.round_trip_s = min(self.round_trip_s or took_s, took_s)
 
@@ -276,7 +280,9 @@ def _broken(error: OSError) -> Lost:
     return Lost(f"connection broke: {error.strerror or error}")
 
 
-def _connect(address: Address, timeout_s: float, allowed: AddressCheck) -> socket.socket:
+def _connect(
+    address: Address, timeout_s: float, allowed: AddressCheck, cancel: Cancel | None
+) -> socket.socket:
     """Return a tuned, connected, blocking socket. Tries every address of the name.
 
     ``allowed`` checks the resolved address that is then dialled, so a name cannot resolve to
@@ -284,7 +290,7 @@ def _connect(address: Address, timeout_s: float, allowed: AddressCheck) -> socke
     """
     refused, targets = "", []
     try:
-        for family, place in dialling.places(address, timeout_s):
+        for family, place in dialling.places(address, timeout_s, cancel):
             if reason := allowed(str(place[0]), address.port):
                 refused = f"{place[0]} {reason}"
             else:
@@ -292,7 +298,7 @@ def _connect(address: Address, timeout_s: float, allowed: AddressCheck) -> socke
         if refused and not targets:
             raise NotDialled(f"cannot be dialled at {address}: {refused}")
         return dialling.connect_first(
-            targets, timeout_s, lambda connection, place: tune(connection, str(place[0]))
+            targets, timeout_s, lambda connection, place: tune(connection, str(place[0])), cancel
         )
     except OSError as error:
         text = error.strerror or str(error)

@@ -424,14 +424,14 @@ def parse_exchange(found: object) -> list[PeerRecord]:
 Result = Mapping[str, Any]
 
 
-def parse_hello(result: Result) -> frozenset[str]:
-    """Return the features in a peer's reply to :class:`Hello`. Raises :class:`BadRequest`."""
+def parse_hello(result: Result) -> tuple[str, frozenset[str]]:
+    """Return the id and features in a reply to :class:`Hello`. Raises :class:`BadRequest`."""
     check_int("protocol", result.get("protocol"), PEER_PROTOCOL_VERSION, PEER_PROTOCOL_VERSION)
-    check_peer(result.get("peer"))
+    peer = check_peer(result.get("peer"))
     features = result.get("features", ())
     if not isinstance(features, list | tuple) or len(features) > FEATURES_MAX:
         raise BadRequest(f"features is {type(features).__name__}, expected up to {FEATURES_MAX}")
-    return frozenset(check_text("feature", word, LABEL_BYTES_MAX) for word in features)
+    return peer, frozenset(check_text("feature", word, LABEL_BYTES_MAX) for word in features)
 
 
 class HaveAnswer(NamedTuple):

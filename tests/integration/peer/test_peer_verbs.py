@@ -3,15 +3,12 @@
 import asyncio
 import json
 import pickle
-import socket
 import threading
 
 import pytest
-from waiting import LIMIT_S
 
 import peer
 from peer import AsyncPeer, Peer
-from peer.transfer.announce import other_seeders
 from tracker_raft import BadRequest, Cluster
 
 
@@ -144,24 +141,3 @@ def test_the_mistakes_of_a_pool_get_their_cure(one, name, tree):
         pickle.dumps(one)
     with pytest.raises(BadRequest, match=f"open\\('{name}@v1', 'weights'\\)"):
         one.open(f"{name}@v1/weights")
-
-
-@pytest.mark.parametrize("address", ["a closed port", "the same port"])
-def test_a_killed_run_of_the_same_program_is_no_copy(
-    one, trackers, name, tmp_path, address, monkeypatch
-):
-    """Broken: a job that is repeated after SIGKILL ends at once, and nobody has its files."""
-    (tmp_path / "f").write_text(address)
-    shared = one.share(tmp_path / "f", name)
-    killed = f"killed.{one.id.rpartition('.')[2]}"
-    with socket.socket() as closed:
-        closed.bind(("127.0.0.1", 0))
-        port = closed.getsockname()[1] if address == "a closed port" else one.address.port
-        one.client.join(killed, f"127.0.0.1:{port}", shared.content, complete=True)
-        assert not one.wait_for_copies(shared.record, 1, poll_s=0.01, deadline_s=0.05)
-        with Peer(trackers, agent=False) as other:
-            other.share(tmp_path / "f", shared.record.versioned)
-            assert one.wait_for_copies(shared.record, 1, deadline_s=LIMIT_S)
-            assert not one.wait_for_copies(shared.record, 2, poll_s=0.01, deadline_s=0.05)
-            monkeypatch.setattr(other_seeders, "DOUBT_S", 0.05)  # it runs, behind a firewall
-            assert one.wait_for_copies(shared.record, 2, poll_s=0.01, deadline_s=LIMIT_S)

@@ -50,7 +50,11 @@ def peers(op: ops.Peers, tables: Tables, call: Call) -> Reply:
     sees = tables.namespaces.view(call.actor)
     if sees is not None and _is_hidden(tables, op.content, sees):
         return {"peers": [], "total": 0}
-    return tables.swarm.peers(op)
+    found = tables.swarm.peers(op)
+    if op.leases:
+        complete = (one["peer"] for one in found["peers"] if one["complete"])
+        found["leases"] = {peer: tables.swarm.renewal_of(peer) for peer in complete}
+    return found
 
 
 def _is_hidden(tables: Tables, content: bytes, sees: View) -> bool:

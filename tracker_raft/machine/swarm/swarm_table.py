@@ -411,6 +411,11 @@ class SwarmTable(TimedPart):
         lease: Lease | None = self._leases.get(peer)
         return lease
 
+    def renewal_of(self, peer: str) -> tuple[int, int]:
+        """Return when the lease of a listed peer was last renewed, and its length."""
+        lease = self._leases[peer]
+        return lease.expires_ms - lease.ttl_ms, lease.ttl_ms
+
     def expires_ms(self, peer: str) -> int | None:
         lease = self._leases.get(peer)
         return None if lease is None else lease.expires_ms

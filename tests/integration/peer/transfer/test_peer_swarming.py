@@ -147,9 +147,9 @@ def test_copies_elsewhere_are_waited_for(
     seen = len(polls)
     wait_until(lambda: len(polls) > seen + 3, "one copy is not enough")
     assert not done.is_set()
-    other.close()  # it was seen; that it has left does not count against it
-    trackers.join("half", "127.0.0.1:1", content, complete=True)
-    waiting.join(LIMIT_S)
+    with Peer(client=trackers) as third:
+        third.fetch("n", tmp_path / "third", seed=True)
+        waiting.join(LIMIT_S)
     assert done.is_set()
 
 

@@ -185,6 +185,7 @@ GOOD: Final[dict[str, Any]] = {
     "tags": ["t"],
     "target": 1,
     "ticket": True,
+    "leases": True,
     "to": "n9",
     "token": bytes(16),
     "tracker": False,

@@ -198,9 +198,9 @@ def test_copies_are_waited_for_by_text_as_well_and_a_mistake_is_raised(tmp_path:
     """Broken: ``wait_for_copies`` polls for ever with an id that no tracker takes."""
     trackers = FakeClient()
     (tmp_path / "f").write_bytes(b"x")
-    with Peer(client=trackers) as peer:
+    with Peer(client=trackers) as peer, Peer(client=trackers) as other:
         shared = peer.share(tmp_path / "f", "n")
-        trackers.join("other", "127.0.0.1:9", shared.record.content, complete=True)
+        other.share(tmp_path / "f", "n")
         assert peer.wait_for_copies(shared.content, 1)
         assert peer.wait_for_copies(str(shared.content), 1)
         for wanted in (shared.content, bytes(shared.content), str(shared.content)):
