@@ -22,7 +22,7 @@ import leftovers
 import pauses
 import pytest
 from click.testing import CliRunner, Result
-from hypothesis import HealthCheck, settings
+from hypothesis import HealthCheck, given, settings, strategies
 
 from peer.files.hash_cache import ENVIRONMENT
 from peer.limits import DEFAULT_TUNING
@@ -158,6 +158,8 @@ def seconds(item: pytest.Item) -> float:
 def pytest_collection_finish(session: pytest.Session) -> None:
     """What was imported and collected stays: no later collection of garbage has to walk it."""
     reserve_ports(session.config)  # here, as the process that only starts workers collects nothing
+    # Hypothesis looks for the owner of its generator at its first use, and sees nothing frozen.
+    given(strategies.none())(lambda _: None)()
     gc.collect()
     gc.freeze()
 

@@ -39,7 +39,7 @@ from bench.harness.children import End, receive
 from bench.harness.isolation import own_network
 from bench.harness.measure import MIB
 from bench.harness.memory import WarmMemory
-from bench.rivals import commands, rqbit_ends
+from bench.rivals import commands, torrents
 from tracker_raft.cluster import Cluster
 
 LIMITS = ("copy", "verified")
@@ -110,7 +110,8 @@ def measure_shape(
 
 def absent_rivals(rivals: Sequence[str]) -> dict[str, str]:
     """Those that cannot run here, and why; those that were not asked for too."""
-    found = {RIVAL: swarms.rival_absent, RQBIT: rqbit_ends.absent}
+    found: dict[str, Callable[[], str | None]] = {RIVAL: torrents.absent}
+    found[RQBIT] = lambda: torrents.absent("pyrqbit")
     found |= {one.name: one.absent for one in commands.RIVALS}
     reasons = {name: look() if name in rivals else "not asked for" for name, look in found.items()}
     return {name: why for name, why in reasons.items() if why is not None}

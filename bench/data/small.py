@@ -28,6 +28,7 @@ from bench.harness.isolation import own_network
 from bench.harness.measure import MIB
 from bench.harness.memory import TMPFS, WarmMemory
 from bench.rivals import commands as rival_commands
+from bench.rivals import torrents
 from bench.rivals.commands import RIVALS, Rival, serving
 from tracker_raft.cluster import Cluster
 
@@ -142,7 +143,7 @@ def one(runs: int, rival: str, as_json: bool, out: Path) -> None:
         memory = stack.enter_context(WarmMemory(EXTRA_BYTES))
         endpoints = ",".join(cluster.endpoints)
         contenders = [swarms.ours(stack, folder, source, ONE_TO_ONE, "bench/one", endpoints)]
-        why = swarms.rival_absent() if rival == "all" else "not asked for"
+        why = torrents.absent() if rival == "all" else "not asked for"
         if why is None:
             contenders.append(swarms.libtorrent(stack, folder, source, ONE_TO_ONE))
         else:

@@ -8,8 +8,6 @@ from __future__ import annotations
 
 import datetime
 import shutil
-import subprocess
-import sys
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass
@@ -19,6 +17,7 @@ from typing import Any
 from bench.harness import measure
 from bench.harness.children import End
 from bench.harness.memory import WarmMemory
+from bench.rivals import torrents
 from bench.rivals.rqbit_ends import Tracker
 from tracker_raft.identity import authority, credentials
 from tracker_raft.identity.credentials import Trust
@@ -27,9 +26,7 @@ from tracker_raft.identity.principal import AccessRole
 SECURED = ("clear", "tls")
 """Ours, with certificates: connections go on in the clear after that, or stay encrypted."""
 RIVAL = "libtorrent"
-RIVAL_MODULE = "bench.rivals.libtorrent_ends"
 RQBIT = "rqbit"
-RQBIT_MODULE = "bench.rivals.rqbit_ends"
 SHAPES = ("1to1", "4to1", "8to1", "1to4", "1to8")
 
 
@@ -56,15 +53,6 @@ class Contender:
     sent: Callable[[Sequence[dict[str, Any]]], float] | None
     """Bytes that the seeders sent so far; it is given what the fetching ends said. None: it does
     not tell."""
-
-
-def rival_absent() -> str | None:
-    """Why the rival cannot run here; None when it can."""
-    code = "import libtorrent"
-    run = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True)
-    if run.returncode == 0:
-        return None
-    return f"pip install libtorrent: {run.stderr.strip().splitlines()[-1]}"
 
 
 def ours(
@@ -108,10 +96,7 @@ def new_identity(directory: Path) -> Path:
 
 
 def _torrent(folder: Path, source: Path, *tracker: str) -> Path:
-    torrent = folder / "source.torrent"
-    command = [sys.executable, "-m", RIVAL_MODULE, "torrent", str(source), str(torrent), *tracker]
-    subprocess.run(command, cwd=measure.ROOT, check=True)
-    return torrent
+    return torrents.make(source, folder / "source.torrent", *tracker)
 
 
 def _folders(folder: Path, shape: Shape) -> list[Path]:
@@ -125,7 +110,7 @@ def libtorrent(stack: ExitStack, folder: Path, source: Path, shape: Shape) -> Co
     """Make the torrent and start its seeders on ``stack``."""
     torrent, folders = _torrent(folder, source), _folders(folder, shape)
     seeders = [
-        stack.enter_context(End("seed", str(torrent), str(source.parent), module=RIVAL_MODULE))
+        stack.enter_context(torrents.end("seed", str(torrent), str(source.parent)))
         for _ in range(shape.seeders)
     ]
 
@@ -137,7 +122,7 @@ def libtorrent(stack: ExitStack, folder: Path, source: Path, shape: Shape) -> Co
     return Contender(
         RIVAL,
         seeders,
-        lambda number: End("fetch", str(torrent), str(folders[number]), module=RIVAL_MODULE),
+        lambda number: torrents.end("fetch", str(torrent), str(folders[number])),
         [one / source.name for one in folders],
         sent,
     )
@@ -150,7 +135,7 @@ def rqbit(stack: ExitStack, folder: Path, source: Path, shape: Shape) -> Contend
     size = str(source.stat().st_size)
 
     def end(role: str, directory: Path) -> End:
-        return End(role, str(torrent), str(directory), size, module=RQBIT_MODULE)
+        return torrents.end(role, str(torrent), str(directory), size, module=torrents.RQBIT)
 
     seeding_from = folder / "seeding"  # it opens what it seeds for writing, so it gets its own
     seeding_from.mkdir()

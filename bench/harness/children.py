@@ -25,12 +25,16 @@ class End:
     """A child process that says one line of JSON when it is ready, and ends with its input."""
 
     def __init__(
-        self, *arguments: str, module: str = "bench.harness.ends", enter: Sequence[str] = ()
+        self,
+        *arguments: str,
+        module: str = "bench.harness.ends",
+        enter: Sequence[str] = (),
+        python: str = sys.executable,
     ) -> None:
         """``enter``: the command that runs it on another machine."""
         self._role = arguments[0]
         self._process = subprocess.Popen(
-            [*enter, sys.executable, "-m", module, *arguments],
+            [*enter, python, "-m", module, *arguments],
             cwd=measure.ROOT,
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,

@@ -22,7 +22,6 @@ file stands under its final name. Starting Python is not counted, for anyone.
 from __future__ import annotations
 
 import hashlib
-import json
 import os
 import resource
 import socket
@@ -35,19 +34,13 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from bench.harness.lines import HOST, PIECE_BYTES, say
 from bench.harness.measure import set_congestion
 
 if TYPE_CHECKING:
     from peer import Peer
 
 RANGE = struct.Struct(">QQ")
-PIECE_BYTES = 512 * 1024
-HOST = "127.0.0.1"
-
-
-def say(**values: object) -> None:
-    """One line for the parent, at once."""
-    print(json.dumps(values), flush=True)
 
 
 def cpu_s() -> float:

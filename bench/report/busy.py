@@ -5,7 +5,6 @@ from __future__ import annotations
 import statistics
 import subprocess
 from collections.abc import Iterator, Sequence
-from importlib.util import find_spec
 from pathlib import Path
 
 from bench.harness.measure import ROOT, random_file
@@ -13,6 +12,7 @@ from bench.report.figure import Figure
 from bench.report.fleet import ROUNDS_MAX, Fleet
 from bench.report.running import RunningFleet, Spent, running
 from bench.report.transfers import Scale
+from bench.rivals import torrents
 
 ADAPTER_BYTES, SMALL_BYTES, LARGE_BYTES = 500_000, 1000, 8_000_000
 AGENTS_MIN = 3
@@ -99,8 +99,7 @@ def _small_releases(fleet: RunningFleet, scale: Scale) -> list[Spent]:
 
 def _beside_libtorrent(fleet: RunningFleet, agents: int, scale: Scale) -> Figure:
     """Measure large releases, and then end the agents and measure the rival on their hosts."""
-    if find_spec("libtorrent") is None:
-        raise ImportError("the rival libtorrent is absent: pip install '.[bench]'")
+    torrents.require()
     ours = [fleet.release(LARGE_BYTES) for _ in _rounds(scale)]
     fleet.kill()
     rival = Fleet(fleet.every, LARGE_BYTES, None)

@@ -6,7 +6,6 @@ import statistics
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
-from importlib.util import find_spec
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -15,6 +14,7 @@ from bench.report import costs, own_core
 from bench.report.figure import Figure
 from bench.report.fleet import ROUNDS_MAX, TRACKER_NICE, Cost, Fleet
 from bench.report.transfers import Scale
+from bench.rivals import torrents
 
 MEGABYTES, KIB = 300, 1024
 CHAIN = "a bare chain of Python loops"
@@ -42,7 +42,7 @@ class Crowd:
 
     def measure(self, folder: Path, scale: Scale) -> Iterator[Figure]:
         """Without libtorrent, this gives the other rows and then raises ImportError."""
-        size, has_rival = scale.of(MEGABYTES) * 10**6, find_spec("libtorrent") is not None
+        size, has_rival = scale.of(MEGABYTES) * 10**6, not torrents.absent()
         rounds, piece_bytes = range(min(scale.rounds, ROUNDS_MAX)), (self.piece_kib or 512) * KIB
         program, among = PROGRAM, f"among {self.agents}"
         if self.piece_kib:
@@ -68,7 +68,7 @@ class Crowd:
                 limit=f"each core of a host {among}",
             )
         if not has_rival:
-            raise ImportError("the rival libtorrent is absent: pip install '.[bench]'")
+            torrents.require()
         ours_s, rival_s = (statistics.median(per_gib(one, "cpu_s")) for one in (ours, rival))
         yield Figure(
             f"{size // 10**6} MB on the last host {among}, unlimited links",

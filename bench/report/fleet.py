@@ -10,7 +10,6 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, nullcontext
 from dataclasses import dataclass
-from importlib.util import find_spec
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -24,7 +23,7 @@ from bench.harness.waiting import LIMIT_S, wait_until
 from bench.report import chain
 from bench.report.figure import Figure
 from bench.report.transfers import Scale
-from bench.rivals import libtorrent_ends
+from bench.rivals import torrents
 
 NAME = "model"
 ROUNDS_MAX = 3
@@ -131,14 +130,14 @@ class Fleet:
 
     def by_libtorrent(self) -> Cost:
         torrent = self._seeder.home / "torrent"
-        libtorrent_ends.make_torrent(self._source, torrent, tuned=False)
+        torrents.make(self._source, torrent, tuned=False)
         swarm = [self._seeder, *self._receivers]
         with ExitStack() as ends:
 
             def start(host: Host) -> End:
                 part = "seed" if host is self._seeder else "fetch"
                 arguments = "member", str(torrent), str(host.home), host.address, part
-                end = End(*arguments, module=libtorrent_ends.__name__, enter=host.space.enter)
+                end = torrents.end(*arguments, enter=host.space.enter)
                 return ends.enter_context(end)
 
             members = on_each(swarm, start)
@@ -175,7 +174,7 @@ class Shape:
 
     def measure(self, folder: Path, scale: Scale) -> Iterator[Figure]:
         """Without libtorrent, this gives our own row and then raises ImportError."""
-        megabytes, has_rival = scale.of(self.megabytes), find_spec("libtorrent") is not None
+        megabytes, has_rival = scale.of(self.megabytes), not torrents.absent()
         ours, theirs = [], []
         for _ in range(min(scale.rounds, ROUNDS_MAX)):
             with (
@@ -196,7 +195,7 @@ class Shape:
             f"our {_spent(ours)}",
         )
         if not has_rival:
-            raise ImportError("the rival libtorrent is absent: pip install '.[bench]'")
+            torrents.require()
         yield Figure(
             f"{self.agents} hosts fetch {megabytes} MB, uplinks of {self.mbit} Mbit/s",
             "libtorrent",

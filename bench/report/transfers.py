@@ -17,7 +17,7 @@ from bench.harness.hosts import FRAME_OVERHEAD, PROGRAM, Host, hosts
 from bench.harness.measure import MIB, random_file, same_and_remove
 from bench.harness.memory import WarmMemory
 from bench.report.figure import Figure
-from bench.rivals import libtorrent_ends
+from bench.rivals import torrents
 
 LINK_MBIT, FLOW_MBIT = 400, 50
 DELAY_S = 0.075
@@ -115,11 +115,12 @@ def large_file(folder: Path, scale: Scale) -> Iterator[Figure]:
             return float(json.loads(done)["seconds"])
 
         torrent = folder / "torrent"
-        libtorrent_ends.make_torrent(source, torrent)
+        torrents.require()
+        torrents.make(source, torrent)
 
         def end(host: Host, role: str, *more: str) -> End:
             arguments = role, str(torrent), str(host.home), host.address, *more
-            return End(*arguments, module=libtorrent_ends.__name__, enter=host.space.enter)
+            return torrents.end(*arguments, enter=host.space.enter)
 
         def libtorrent() -> float:
             with end(taker, "fetch", giver.address) as fetching:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import statistics
 from collections.abc import Iterator, Sequence
-from importlib.util import find_spec
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -13,10 +12,10 @@ from bench.harness.trunks import Trunk
 from bench.report.figure import Figure
 from bench.report.fleet import ROUNDS_MAX, TRACKER_NICE, Cost, Fleet
 from bench.report.transfers import Scale
+from bench.rivals import torrents
 
 AGENTS = 16
 TRUNK_MBIT = 40
-NO_RIVAL = "the rival libtorrent is absent: pip install '.[bench]'"
 
 
 class TwoZones(Fleet):
@@ -46,7 +45,7 @@ def _rounds(
         ):
             fleet = TwoZones(every, megabytes * 10**6, trunk_mbit)
             ours.append(fleet.by_agents(is_warm=True))
-            if find_spec("libtorrent") is not None:
+            if not torrents.absent():
                 theirs.append(fleet.by_libtorrent())
     return ours, theirs
 
@@ -71,8 +70,7 @@ def zones(folder: Path, scale: Scale) -> Iterator[Figure]:
         [1.0] * len(ours),
         f"in {statistics.median(_seconds(ours)):.1f} s",
     )
-    if not theirs:
-        raise ImportError(NO_RIVAL)
+    torrents.require()
     yield Figure(
         f"sent between two zones while {AGENTS} hosts fetch {megabytes} MB",
         "libtorrent",
@@ -95,8 +93,7 @@ def zones_trunk(folder: Path, scale: Scale) -> Iterator[Figure]:
         [megabytes * FRAME_OVERHEAD * 8 / TRUNK_MBIT] * len(ours),
         f"{statistics.median(_crossed(ours)):.2f} copies crossed",
     )
-    if not theirs:
-        raise ImportError(NO_RIVAL)
+    torrents.require()
     yield Figure(
         f"{AGENTS} hosts fetch {megabytes} MB, trunk of {TRUNK_MBIT} Mbit/s",
         "libtorrent",

@@ -19,7 +19,8 @@ from pathlib import Path
 import psutil
 
 from bench.harness import measure
-from bench.harness.ends import HOST, reserved_port
+from bench.harness.ends import reserved_port
+from bench.harness.lines import HOST
 from bench.harness.memory import WarmMemory
 from bench.harness.waiting import wait_until
 

@@ -1,6 +1,7 @@
 """libtorrent as a rival: ``python -m bench.rivals.libtorrent_ends ROLE ...``.
 
-* ``torrent SOURCE OUT [TRACKER]``: make a torrent of a file.
+* ``torrent SOURCE OUT [TRACKER]``: make a torrent of a file. ``usual-torrent`` makes it with
+  libtorrent's defaults.
 * ``seed TORRENT DIRECTORY [HOST]``: says ``{"port": n}``; each line it is then sent is answered
   with ``{"sent": bytes}``, until its standard input ends.
 * ``fetch TORRENT DIRECTORY [HOST SEEDER_HOST]``: says ``{"port": n}``; the line it is then sent
@@ -25,7 +26,7 @@ import warnings
 from pathlib import Path
 from typing import Any
 
-from bench.harness.ends import HOST, PIECE_BYTES, say
+from bench.harness.lines import HOST, PIECE_BYTES, say
 
 STARTED_S = 30.0
 
@@ -165,8 +166,8 @@ def _wait_until_finished(session: Any) -> None:
 
 def main(role: str, *rest: str) -> None:
     match role, *rest:
-        case "torrent", source, out, *tracker:
-            make_torrent(Path(source), Path(out), *tracker)
+        case "torrent" | "usual-torrent", source, out, *tracker:
+            make_torrent(Path(source), Path(out), *tracker, tuned=role == "torrent")
         case "seed", torrent, directory, *hosts:
             seed(torrent, directory, *hosts)
         case "fetch", torrent, directory, *hosts:

@@ -15,7 +15,6 @@ import http.server
 import os
 import socket
 import struct
-import subprocess
 import sys
 import threading
 import time
@@ -24,7 +23,7 @@ from collections import deque
 from pathlib import Path
 from typing import Any, Self
 
-from bench.harness.ends import HOST, say
+from bench.harness.lines import HOST, say
 
 STARTED_S = 60.0
 POLL_S = 0.005
@@ -69,15 +68,6 @@ class Tracker:
         self._server.shutdown()
         self._thread.join()
         self._server.server_close()
-
-
-def absent() -> str | None:
-    """Why it cannot run here; None when it can."""
-    code = "import libtorrent; from pyrqbit.pyrqbit import Session"  # the first makes the torrent
-    run = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True)
-    if run.returncode == 0:
-        return None
-    return f"pip install pyrqbit libtorrent: {run.stderr.strip().splitlines()[-1]}"
 
 
 def _start(torrent: str, directory: str) -> tuple[Any, Any]:

@@ -34,6 +34,7 @@ from bisect import bisect_left
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import field
 from enum import StrEnum
+from functools import cached_property
 from typing import Any, NoReturn
 
 import msgpack
@@ -158,7 +159,7 @@ class Manifest(AsJson):
         object.__setattr__(self, "pieces", PieceMap(sizes, self.piece_bytes))
 
     def __getstate__(self) -> dict[str, Any]:
-        return {key: value for key, value in vars(self).items() if key not in ("_id", "_encoded")}
+        return {key: value for key, value in vars(self).items() if key not in ("id", "_encoded")}
 
     @property
     def size(self) -> int:
@@ -184,14 +185,10 @@ class Manifest(AsJson):
         start = piece_of_file * HASH_BYTES
         return self.files[file].hashes[start : start + HASH_BYTES]
 
-    # Not cached_property: before Python 3.12 it holds one lock for all objects, also across a fork.
-    @property
+    @cached_property
     def id(self) -> bytes:
         """The content id: 32 bytes."""
-        found: bytes | None = vars(self).get("_id")
-        if found is None:
-            found = vars(self)["_id"] = content_id(self.encode())
-        return found
+        return content_id(self.encode())
 
     def encode(self) -> bytes:
         """Return the canonical encoding, which is made only once. Raises :class:`TooLarge` beyond

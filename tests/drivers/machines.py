@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import shutil
 import subprocess
+import sys
 import tempfile
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager
@@ -40,6 +41,9 @@ hostname "$2"
 exec chroot "$1/root" cat
 """
 BIN = Path("usr/local/bin")
+_PYTHON = f"python3.{sys.version_info.minor}"
+PYTHON = shutil.which(_PYTHON, path=PATH)
+"""The ``python3`` of each machine."""
 
 
 class Machine(Namespace):
@@ -55,6 +59,9 @@ class Machine(Namespace):
         """What differs from this machine."""
         if like is not None:
             subprocess.run(["cp", "--archive", like, self.files], check=True)
+        else:
+            (self.files / BIN).mkdir(parents=True)
+            (self.files / BIN / "python3").symlink_to(PYTHON)
         own = "unshare", "--net", "--mount", "--uts", "sh", "-c", MOUNT, "sh"
         super().__init__([*own, str(place), name, str(ROOT)])
 
@@ -111,10 +118,8 @@ def why_no_machines() -> str | None:
         done = subprocess.run(command, cwd=place, capture_output=True, text=True)
     if done.returncode:
         return f"no overlay can be mounted: {done.stderr.strip()}"
-    python = shutil.which("python3", path=PATH)
-    recent = "import ensurepip, sys; sys.exit(sys.version_info < (3, 11))"
-    if python is None or subprocess.run([python, "-c", recent], capture_output=True).returncode:
-        return f"no Python 3.11 with venv is installed for all users, in {PATH}"
+    if PYTHON is None or subprocess.run([PYTHON, "-c", "import ensurepip"]).returncode:
+        return f"no {_PYTHON} with venv is installed for all users, in {PATH}"
     return None
 
 

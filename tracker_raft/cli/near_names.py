@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import difflib
-import os
 from collections.abc import Iterable
 from contextlib import suppress
-from itertools import islice
+from itertools import islice, takewhile
+from operator import eq
 from typing import Final
 
 from tracker_raft.client import TrackerClient
@@ -71,4 +71,4 @@ def _distance(typed: str, known: str) -> float:
 
 def _in_common(one: str, other: str) -> int:
     """The length of the common beginning."""
-    return len(os.path.commonprefix([one, other]))  # noqa: RUF071 by characters, on purpose
+    return sum(takewhile(bool, map(eq, one, other)))

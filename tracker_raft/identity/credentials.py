@@ -377,10 +377,8 @@ def client_context() -> ssl.SSLContext:
 def _restrict(context: ssl.SSLContext) -> ssl.SSLContext:
     context.minimum_version = ssl.TLSVersion.TLSv1_3
     context.verify_flags |= ssl.VERIFY_X509_STRICT
-    # Some systems prefer P-384, with which a handshake takes four times the CPU. Some releases of
-    # Python 3.11 do not know X25519 here; their OpenSSL does, and offers it among others.
-    with suppress(ssl.SSLError):
-        context.set_ecdh_curve("X25519")
+    # Some systems prefer P-384, with which a handshake takes four times the CPU.
+    context.set_ecdh_curve("X25519")
     return context
 
 

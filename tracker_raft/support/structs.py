@@ -9,7 +9,6 @@ methods, when they are looked up. Most classes get only a few instances, which n
 from __future__ import annotations
 
 import dataclasses
-import sys
 from collections.abc import Callable
 from dataclasses import MISSING, Field
 from functools import partial
@@ -163,7 +162,7 @@ def _dataclass(plain: Any = None, /, **given: bool) -> Any:
         cls.__hash__ = _Deferred(cls, "__hash__", declared) if options["frozen"] else None
     if options["frozen"]:
         _freeze(cls)
-    if sys.version_info >= (3, 13) and "__replace__" not in own:
+    if "__replace__" not in own:
         cls.__replace__ = dataclasses.replace
     _DECLARED[cls] = declared
     return cls

@@ -13,7 +13,7 @@ spec:
   initContainers:
     # On a new node this pod may start before the agent, and clients do not wait for their endpoint.
     - name: wait-for-agent
-      image: docker.io/library/python:3.12-slim
+      image: docker.io/library/python:3.15-slim
       securityContext:
         allowPrivilegeEscalation: false
         capabilities: {drop: [ALL]}

@@ -13,7 +13,7 @@ spec:
     seccompProfile: {type: RuntimeDefault}
   containers:
     - name: job
-      image: docker.io/library/python:3.12-slim
+      image: docker.io/library/python:3.15-slim
       securityContext:
         allowPrivilegeEscalation: false
         capabilities: {drop: [ALL]}

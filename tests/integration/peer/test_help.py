@@ -91,7 +91,7 @@ def test_help_and_dir_show_the_real_signatures():
     text = pydoc.plain(pydoc.render_doc(peer))
     for name in ("share", "push", "fetch", "open", "path", "list_files", "follow"):
         assert name in dir(peer)
-        lines = r"(.|\n {8})*"  # from Python 3.13 on, each parameter has its own
+        lines = r"(.|\n {8})*"  # each parameter has its own
         wanted = rf"^    {name}\(\s*(path|name){lines},\s+down_bytes_s: '?Rate"
         assert re.search(wanted, text, re.MULTILINE)
 

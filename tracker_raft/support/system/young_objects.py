@@ -1,12 +1,8 @@
 """Keeps garbage collections short in a tracker that has its process to itself.
 
-CPython has three kinds of collector:
-
-* Most releases have three generations. ``gc.collect(1)`` walks only the two young ones.
-* 3.14.0 to 3.14.4 have one young generation, which ``gc.collect(0)`` walks. Every other collection
-  also walks old objects, and no threshold prevents that.
-* A free-threaded build has no generations. Each collection and each ``gc.get_objects`` walks the
-  whole heap, so collecting early shortens no pause.
+CPython has three generations, and ``gc.collect(1)`` walks only the two young ones. A free-threaded
+build has none. There, each collection and each ``gc.get_objects`` walks the whole heap, so
+collecting early shortens no pause.
 """
 
 from __future__ import annotations
@@ -16,9 +12,7 @@ import sys
 import time
 from typing import Final
 
-YOUNG_GENERATIONS: Final = (
-    0 if "t" in sys.abiflags else 1 if (3, 14) <= sys.version_info < (3, 14, 5) else 2
-)
+YOUNG_GENERATIONS: Final = 0 if "t" in sys.abiflags else 2
 YOUNG_MAX: Final = 5_000
 """The number of young objects that are collected at the next look. That takes about 3 ms."""
 LOOK_S: Final = 0.25
@@ -37,7 +31,7 @@ def tune_garbage_collection() -> None:
     """
     gc.collect()
     gc.freeze()
-    gc.set_threshold(2_000 if YOUNG_GENERATIONS == 2 else 20_000, 5, 2**31 - 1)
+    gc.set_threshold(2_000 if YOUNG_GENERATIONS else 20_000, 5, 2**31 - 1)
 
 
 class YoungObjects:

@@ -15,7 +15,7 @@ set -euo pipefail
 export KUBE_TEST_CACHE=${KUBE_TEST_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/tracker-raft-kubernetes}
 SELF=$(realpath "$0") CACHE=$KUBE_TEST_CACHE STATE=${KUBE_TEST_DIR:?name a directory}/state
 API=10.99.0.1
-BASE=docker.io/library/python:3.12-slim
+BASE=docker.io/library/python:3.15-slim
 TOOLS=(kubernetes-server=1.34 kubernetes-client=1.34 kubernetes-helm etcd coredns)
 PACKAGES=(containerd runc containernetworking-plugins podman iptables iproute2 debootstrap)
 export KUBECONFIG=$STATE/kubeconfig KUBECACHEDIR=$STATE/kubectl PATH=$CACHE/tools/bin:$PATH
@@ -37,16 +37,16 @@ download() {
   fi
   if [ "$(cat "$CACHE/tools/complete" 2>/dev/null)" != "${TOOLS[*]}" ]; then
     rm -rf "$CACHE/tools" "$CACHE/python"
-    micromamba create -qy -p "$CACHE/python" -c conda-forge python=3.12 pip
+    micromamba create -qy -p "$CACHE/python" -c conda-forge python=3.15 pip
     micromamba create -qy -p "$CACHE/tools" -c conda-forge "${TOOLS[@]}"
     echo "${TOOLS[*]}" >"$CACHE/tools/complete"
   fi
   [ -e "$CACHE/base.tar" ] || download_base "$CACHE/part"
 }
 
-download_base() { # DIRECTORY. The stand-in is Debian with Python 3.12, and its pip reads /wheels.
+download_base() { # DIRECTORY. The stand-in is Debian with Python 3.15, and its pip reads /wheels.
   rm -rf "$1"
-  micromamba create -qy -p "$1/usr/local" --relocate-prefix /usr/local -c conda-forge python=3.12 pip
+  micromamba create -qy -p "$1/usr/local" --relocate-prefix /usr/local -c conda-forge python=3.15 pip
   mirrors() { apt-get indextargets --format '$(REPO_URI) $(RELEASE)' 'Label: Debian' | grep -v -- '-updates$'; }
   mirrors >/dev/null || apt-get update -qq
   read -r mirror suite < <(mirrors)

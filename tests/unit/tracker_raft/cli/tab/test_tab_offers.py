@@ -3,7 +3,6 @@
 import re
 from bisect import bisect_right
 from contextlib import nullcontext
-from os.path import commonprefix
 
 import click
 import pytest
@@ -97,10 +96,16 @@ def test_a_large_folder_takes_one_page():
     assert offers(names, "") == ({"a/", "b/", "c/"}, 4)
 
 
+def inserted(found):
+    """Return the longest text with which all offers begin."""
+    first, last = min(found), max(found)
+    return next(first[:n] for n in range(len(first), -1, -1) if last.startswith(first[:n]))
+
+
 @pytest.mark.parametrize("form", ["run-{:06}", "run-{:06}/file"])
 def test_the_shell_inserts_only_what_all_names_begin_with(form):
     names = [form.format(number) for number in range(20_000)]
     found, pages = offers(names, "r")
-    assert commonprefix([*found]) == "run-0" and pages < 10  # noqa: RUF071 by characters
-    assert commonprefix([*offers(names, "r", answers=1)[0]]) == "r"  # noqa: RUF071 by characters
+    assert inserted(found) == "run-0" and pages < 10
+    assert inserted(offers(names, "r", answers=1)[0]) == "r"
     assert offers(names, "r", answers=0)[0] == set()

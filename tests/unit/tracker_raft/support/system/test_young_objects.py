@@ -68,13 +68,13 @@ def test_many_young_objects_are_collected_and_a_few_are_left(clock, count, stays
 
 
 def test_objects_are_counted_only_after_work(clock, collector, monkeypatch):
-    monkeypatch.setattr(young_objects, "YOUNG_GENERATIONS", 1)
+    monkeypatch.setattr(young_objects, "YOUNG_GENERATIONS", 2)
     young, counts = YoungObjects(), []
     for share in (0, 0.6, 1.2, 1.8, 2.4):
         clock.return_value = share * WORK_S
         young.look()
         counts.append(collector.get_objects.call_count)
-    assert counts == [0, 0, 1, 1, 2]
+    assert counts == [0, 0, 2, 2, 4]
 
 
 def test_a_python_without_generations_never_has_its_heap_walked(clock, collector, monkeypatch):

@@ -1,0 +1,11 @@
+"""What all child processes of a benchmark share. It imports nothing, so any Python can run it."""
+
+import json
+
+PIECE_BYTES = 512 * 1024
+HOST = "127.0.0.1"
+
+
+def say(**values: object) -> None:
+    """One line for the parent, at once."""
+    print(json.dumps(values), flush=True)
