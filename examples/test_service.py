@@ -13,7 +13,6 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager
 from http.client import HTTPConnection, HTTPException
 from pathlib import Path
-from typing import TypeVar
 
 import pytest
 from service import Instance
@@ -24,7 +23,6 @@ from tracker_raft.testing import History, Register, assert_linearizable
 SERVICE = Path(__file__).with_name("service.py")
 IDS = ["a", "b", "c"]
 Config = dict[str, dict[str, str]]
-T = TypeVar("T")
 
 
 @pytest.fixture
@@ -45,7 +43,7 @@ def config(
         yield {use: {me: free_address() for me in IDS} for use in ("listen", "members", "web")}
 
 
-def wait_for(condition: Callable[[], T | None], what: str) -> T:
+def wait_for[T](condition: Callable[[], T | None], what: str) -> T:
     until = time.monotonic() + 60
     while not (result := condition()):
         assert time.monotonic() < until, f"not within a minute: {what}"
@@ -95,7 +93,7 @@ class Service:
                 return response.status, response.read().decode()
         except ConnectionRefusedError:  # the request was never sent
             return 503, ""
-        except (OSError, HTTPException):  # the instance may have acted on it
+        except OSError, HTTPException:  # the instance may have acted on it
             return 500, ""
 
 

@@ -125,7 +125,7 @@ def pytest_xdist_auto_num_workers():
     cores = len(os.sched_getaffinity(0))
     try:
         quota, period = map(int, Path("/sys/fs/cgroup/cpu.max").read_text().split())
-    except (OSError, ValueError):  # no such file, or no quota
+    except OSError, ValueError:  # no such file, or no quota
         quota, period = cores, 1
     return max(1, min(cores, quota // period, WORKERS_MAX))
 

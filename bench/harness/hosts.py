@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
-from typing import IO, TypeVar
+from typing import IO
 
 import click
 
@@ -25,8 +25,6 @@ from tracker_raft.testing.namespaces import Namespace, why_unavailable
 PROGRAM = (sys.executable, "-m", "peer")
 FRAME_OVERHEAD = 1514 / 1448
 """Bytes on an Ethernet link for each byte of TCP."""
-
-_Outcome = TypeVar("_Outcome")
 
 
 class Host:
@@ -148,7 +146,7 @@ class Host:
         return int(values[names.index("ActiveOpens")])
 
 
-def on_each(some: Iterable[Host], action: Callable[[Host], _Outcome]) -> list[_Outcome]:
+def on_each[Outcome](some: Iterable[Host], action: Callable[[Host], Outcome]) -> list[Outcome]:
     """Act on several hosts in parallel, but on so few that no command starves and times out."""
     with ThreadPoolExecutor(2 * len(os.sched_getaffinity(0))) as pool:
         return list(pool.map(action, some))

@@ -37,7 +37,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import asdict, dataclass, field
 from itertools import chain
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 import psutil
@@ -271,10 +271,7 @@ def medians(result: Result) -> list[str]:
     return shown
 
 
-_Function = TypeVar("_Function", bound=Callable[..., Any])
-
-
-def common_options(function: _Function) -> _Function:
+def common_options[Function: Callable[..., Any]](function: Function) -> Function:
     """What every benchmark takes: ``as_json`` and ``out``, both for :func:`finish`."""
     to_json = click.option("--json", "as_json", is_flag=True, help="Print the result as JSON.")
     out = click.option(

@@ -14,9 +14,8 @@ import select
 import time
 from collections import deque
 from collections.abc import Callable, Coroutine, Generator
-from typing import Any, Generic, TypeVar
+from typing import Any
 
-T = TypeVar("T")
 Task = Coroutine[Any, Any, None]
 EVENTS_MAX = 20_000
 LATE_S = 0.05
@@ -24,7 +23,7 @@ TIMERS_S = 0.1
 """The time for timers after which the sockets are read again, so that handshakes can end."""
 
 
-class Wait(Generic[T]):
+class Wait[T]:
     """One result that one task awaits. Only the first result counts."""
 
     __slots__ = ("_loop", "_value", "is_done", "task")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable
-from typing import Any, Generic, Protocol, TypeVar
+from typing import Any, Protocol
 
 from bench.swarm_sim.links import Flow
 from peer.content.pieces import Run
@@ -26,10 +26,7 @@ class Named(Protocol):
     name: str
 
 
-End = TypeVar("End", bound=Named)
-
-
-class Pipe(Generic[End]):
+class Pipe[End: Named]:
     """A connection: ``node`` fetches from ``source`` over one flow."""
 
     __slots__ = (
@@ -73,7 +70,7 @@ class Sending(Protocol):
     def after(self, seconds: float, what: Callable[[Any], object], about: Any) -> None: ...
 
 
-class Line(Generic[End]):
+class Line[End: Named]:
     """Who may send, and who waits: the send queue of a node, on the clock of the run."""
 
     def __init__(self, world: Sending, turn: Callable[[Pipe[End]], object]) -> None:

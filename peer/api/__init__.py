@@ -13,7 +13,7 @@ import os
 import threading
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypedDict, TypeVar, Unpack, cast
+from typing import TYPE_CHECKING, Any, TypedDict, Unpack, cast
 
 import peer
 from peer.assembly import follower_for
@@ -35,8 +35,6 @@ from tracker_raft.support.unused import must_enter
 if TYPE_CHECKING:
     from peer.reading.file_object import VersionFile
 
-_Function = TypeVar("_Function", bound=Callable[..., Any])
-
 
 class PeerSettings(TypedDict, total=False):
     """The keyword arguments that the package's functions pass on to their :class:`~peer.node.Peer`.
@@ -56,7 +54,7 @@ class PeerSettings(TypedDict, total=False):
     origins: Sequence[str] | None
 
 
-def with_peer_settings(function: _Function) -> _Function:
+def with_peer_settings[Function: Callable[..., Any]](function: Function) -> Function:
     """Check the arguments of a function that makes a peer, and list the settings in its signature,
     for ``help()`` and notebooks."""
     call: Any = checked(function, forwards_to=Peer)
@@ -67,7 +65,7 @@ def with_peer_settings(function: _Function) -> _Function:
         for name in PeerSettings.__annotations__
     )
     call.__signature__ = signature.replace(parameters=[*given, *settings, own])
-    return cast(_Function, call)
+    return cast(Function, call)
 
 
 @with_peer_settings

@@ -40,7 +40,7 @@ class PeerProcess(CommandProcess):
             if not psutil.LINUX or not hasattr(psutil.Process, "io_counters"):
                 return sum(map(allocated_bytes, partials_at(destination)))  # none is reserved
             return int(psutil.Process(self.pid).io_counters().write_chars)
-        except (psutil.Error, OSError):
+        except psutil.Error, OSError:
             return 0
 
 

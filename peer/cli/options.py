@@ -20,12 +20,12 @@ from tracker_raft.settings import PieceEncryption, pieces_of
 from tracker_raft.support.output.printing import echo
 from tracker_raft.support.values import text_of
 
-_Function = TypeVar("_Function", bound=Callable[..., Any])
+Function = TypeVar("Function", bound=Callable[..., Any])
 
 STANDARD_OUTPUT = "-"
 
 
-def peer_options(function: _Function) -> _Function:
+def peer_options[Function: Callable[..., Any]](function: Function) -> Function:
     """Add the options of every command that creates a :class:`Peer`. :func:`make_peer` takes their
     values."""
     options = (
@@ -80,7 +80,7 @@ agent_option = click.option(
 )
 
 
-def freshness_options(function: _Function) -> _Function:
+def freshness_options[Function: Callable[..., Any]](function: Function) -> Function:
     """Add ``--fresh`` and ``--offline`` to a command. Without its flag, ``offline`` is None, and
     the settings decide."""
 
@@ -104,7 +104,7 @@ def freshness_options(function: _Function) -> _Function:
     )(function)
 
 
-def output_option(*, streams: bool) -> Callable[[_Function], _Function]:
+def output_option(*, streams: bool) -> Callable[[Function], Function]:
     """Return a decorator that adds ``--output``. Its value stays a string, because a trailing slash
     matters to :meth:`Peer.fetch`. Only a command that ``streams`` takes :data:`STANDARD_OUTPUT`."""
 
@@ -140,7 +140,7 @@ signed_by_option = click.option(
 )
 
 
-def timeout_option(text: str) -> Callable[[_Function], _Function]:
+def timeout_option(text: str) -> Callable[[Function], Function]:
     """Return a decorator that adds a fetch's ``--timeout``, which defaults to None. ``text`` is the
     verb that opens its help, such as "Fail"."""
     return time_option(

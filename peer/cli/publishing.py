@@ -5,7 +5,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 
@@ -19,8 +19,6 @@ from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.meta import META_BYTES_MAX, Metadata, meta_of_pairs
 from tracker_raft.support.output.printing import echo
 from tracker_raft.support.output.units import size
-
-_Function = TypeVar("_Function", bound=Callable[..., Any])
 
 
 def _meta(context: click.Context, parameter: click.Parameter, pairs: tuple[str, ...]) -> Metadata:
@@ -39,7 +37,7 @@ meta_option = click.option(
 )
 
 
-def selection_options(function: _Function) -> _Function:
+def selection_options[Function: Callable[..., Any]](function: Function) -> Function:
     """Add ``--include``, ``--exclude`` and ``--dry-run``."""
     function = click.option(
         "--dry-run", is_flag=True, help="List what would be published, and publish nothing."

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import TypeVar
-
 import click
 
 from tracker_raft.client import OriginState
@@ -14,8 +12,6 @@ from tracker_raft.protocol.name_patterns import NamePattern, has_wildcard
 from tracker_raft.support.output.hints import command_line
 from tracker_raft.support.system.streams import as_text
 
-_Row = TypeVar("_Row", FileRecord, OriginState)
-
 
 def pattern_option(ctx: click.Context, param: click.Parameter, value: str | None) -> str:
     """Check the pattern. An empty result stands for no pattern."""
@@ -25,7 +21,7 @@ def pattern_option(ctx: click.Context, param: click.Parameter, value: str | None
         raise click.BadParameter(str(error)) from None
 
 
-def matching(rows: list[_Row], match: str) -> list[_Row]:
+def matching[Row: (FileRecord, OriginState)](rows: list[Row], match: str) -> list[Row]:
     """Return the rows whose names match. A placed repository or image also matches by its URL,
     which ``ls`` shows in place of its name."""
     pattern = NamePattern(match)

@@ -141,7 +141,7 @@ def _read(file: Path) -> Running | None:
     try:
         value: Any = json.loads(file.read_text())
         return Running(**value)
-    except (OSError, ValueError, TypeError):
+    except OSError, ValueError, TypeError:
         return None
 
 
@@ -153,5 +153,5 @@ def _lives(status: Running, start: str) -> bool:
             return still_runs(status.pid, start)
         born_s = wall_clock_start_s(status.pid)
         return born_s is not None and abs(born_s - float(status.born_s)) < BIRTH_TOLERANCE_S
-    except (OSError, ValueError, TypeError):
+    except OSError, ValueError, TypeError:
         return False

@@ -10,15 +10,12 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from operator import attrgetter
-from typing import Generic, TypeVar
 
 import msgpack
 
 from peer.content.difference import Entries
 from peer.content.manifest import FileEntry
 from peer.content.pieces import HASH_BYTES
-
-T = TypeVar("T")
 
 COPIES_MIN = 32
 """If at least this many more files come than go, all old files are searched for their originals."""
@@ -46,7 +43,7 @@ def difference(old: Entries, new: Entries) -> bytes:
     return b"".join(msgpack.packb(value, use_bin_type=True) for value in values)
 
 
-class _Compared(Generic[T]):
+class _Compared[T]:
     """The changes between two lists that are sorted by ``path_of``."""
 
     def __init__(self, old: Sequence[T], new: Sequence[T], path_of: Callable[[T], str]) -> None:

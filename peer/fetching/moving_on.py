@@ -20,7 +20,7 @@ import logging
 from collections.abc import Callable, Sequence
 from contextlib import closing, suppress
 from dataclasses import replace
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from peer.fetching.cancelling import reading_until
 from peer.fetching.resolver import Resolver
@@ -43,8 +43,6 @@ from tracker_raft.protocol.commands import (
 from tracker_raft.support.lateness import PATIENCE_MAX_S, PATIENCE_S
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system.late_imports import LATE_IMPORT
-
-T = TypeVar("T")
 
 LOOK_S: Final = 1.0
 """A fetch that has received nothing for this long looks its name up, and repeats that as often."""
@@ -99,7 +97,7 @@ class Headway(NamedTuple):
         return self.attempts > 1 and (is_undone or self.silent_s >= timeout_s)
 
 
-def moving_on(
+def moving_on[T](
     trackers: Trackers,
     resolver: Resolver,
     request: FetchRequest,

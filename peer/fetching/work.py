@@ -157,7 +157,7 @@ class Work:
                 with nullcontext() if is_after_close else self.interruptible_call():
                     yield
                 return
-            except (Cancelled, LocalError):
+            except Cancelled, LocalError:
                 if not self._is_closed or is_after_close:
                     raise
                 was_cut.set()

@@ -42,7 +42,7 @@ def was_written_to(listing: Listing) -> bool:
     try:
         for file in listing.files.values():
             file.source.check(Path(file.source.path).stat())
-    except (LocalError, FileNotFoundError):
+    except LocalError, FileNotFoundError:
         return True
     except OSError:
         pass  # it cannot be read, which is another fault

@@ -142,7 +142,7 @@ class ChangingFiles(LosingFiles):
                 with self.open(span.file) as fd:
                     return _read(fd, span, view) == source.stamps
             return _read_at(source, span, view) == source.stamps
-        except (Damaged, LocalError, OSError):
+        except Damaged, LocalError, OSError:
             return False
 
     def _verified(self, span: Span, into: memoryview | None = None) -> memoryview:
@@ -243,7 +243,7 @@ class ChangingFiles(LosingFiles):
         piece = memoryview(bytearray(span.length))
         try:
             _read_at(self._sources[span.file], span, piece)
-        except (LocalError, OSError):
+        except LocalError, OSError:
             return False
         return self._is_right(span, piece)
 

@@ -8,13 +8,13 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, TypeAlias, TypeVar
 
-_T = TypeVar("_T")
-Descent: TypeAlias = Generator[Any, Any, _T]
+T = TypeVar("T")
+Descent: TypeAlias = Generator[Any, Any, T]
 """A recursive function as a generator. It yields its inner call, and gets that call's result or
 error."""
 
 
-def descend(top: Descent[_T]) -> _T:
+def descend[T](top: Descent[T]) -> T:
     """Run ``top``, and return its result."""
     calls: list[Descent[Any]] = [top]
     result: Any = None

@@ -201,7 +201,7 @@ def _refuse_dangling(directory: Path) -> None:
 def _make_parents(place: Path) -> None:
     try:
         place.parent.mkdir(parents=True, exist_ok=True)
-    except (FileExistsError, NotADirectoryError):
+    except FileExistsError, NotADirectoryError:
         raise
     except OSError as error:
         reason = error.strerror or error

@@ -54,7 +54,7 @@ class Exclusions:
             if (stamps := found[above]) is not None:
                 try:
                     nearest_first.insert(0, self._rules(above, stamps))
-                except (OSError, P2PError):
+                except OSError, P2PError:
                     return True
             above = f"{above}/{name}" if above else name
             verdicts = (one.ignores(above, above != path) for one in nearest_first)

@@ -50,7 +50,7 @@ class IgnoreFile:
             try:
                 patterns += (written := _compiled(line))
                 composed += written if line.isascii() else _compiled(normalize("NFC", line))
-            except (ValueError, re.error):
+            except ValueError, re.error:
                 raise BadRequest(
                     f"{place}, line {number}: cannot use the pattern {line!r}. Write '/' between "
                     f"names and around '**', and classes in ASCII, as in [0-9]; nothing was shared"

@@ -187,7 +187,7 @@ def pass_on(old: Path, new: Path) -> bool:
             return is_abandoned
         try:
             move_to_new(old, new)
-        except (OSError, LocalError):
+        except OSError, LocalError:
             remove(old)
             return False
     return True

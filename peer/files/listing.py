@@ -340,7 +340,7 @@ def _has_selected(found: Listing, first: Directory) -> bool:
                             return True
                         below = f"{inside}/{one.name}"
                         stack.append(directory._replace(inside=below, place=one.path))
-    except (OSError, P2PError):
+    except OSError, P2PError:
         return True
     return False
 

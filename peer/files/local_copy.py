@@ -125,7 +125,7 @@ class LocalCopy:
                     raise
             # rclone gives a file a new time whenever it is opened, until it has uploaded it.
             return scan_without_times(self.path, piece_bytes, self._hashed)
-        except (OSError, P2PError):
+        except OSError, P2PError:
             return None  # what cannot be read or shared is no content
 
     def _scan_untouched(self, scan: Callable[..., Scanned], piece_bytes: int | None) -> Scanned:
@@ -186,6 +186,6 @@ def _is_untouched(found: Scanned) -> bool:
     try:
         for source in found.sources:
             source.check(os.stat(source.path))  # noqa: PTH116  # a Path would double the cost
-    except (OSError, LocalError):
+    except OSError, LocalError:
         return False
     return True

@@ -127,7 +127,7 @@ class Partial:
                 fd = forks.uninherited(self._open)
             except FileNotFoundError:
                 continue
-            except (NotADirectoryError, IsADirectoryError, PermissionError):
+            except NotADirectoryError, IsADirectoryError, PermissionError:
                 # It is an old content that this one has replaced, or has its final mode already.
                 if is_held(self._part):
                     raise self._being_fetched() from None
@@ -477,7 +477,7 @@ def current_umask() -> int:
     try:
         lines = Path("/proc/self/status").read_bytes().splitlines()
         return int(next(line for line in lines if line.startswith(b"Umask:")).split()[1], 8)
-    except (OSError, StopIteration, ValueError):
+    except OSError, StopIteration, ValueError:
         umask = os.umask(0o077)
         os.umask(umask)
         return umask

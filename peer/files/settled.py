@@ -29,5 +29,5 @@ class Settled(NamedTuple):
         try:
             row = msgpack.unpackb(encoded)
             return cls(bytes(row["content"]), frozenset(row["behind"]))
-        except (ValueError, TypeError, KeyError, msgpack.UnpackException):
+        except ValueError, TypeError, KeyError, msgpack.UnpackException:
             return cls()

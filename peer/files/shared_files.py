@@ -186,7 +186,7 @@ class SharedFiles:
                     return False
             if stamps_of(os.fstat(fd)) != stamps:
                 return None
-        except (LocalError, OSError):
+        except LocalError, OSError:
             return False
         finally:
             os.close(fd)

@@ -55,7 +55,7 @@ def swap(holder: Path, destination: Path, path: str) -> bool:
                 move_to_new(new, old)
             else:
                 _exchange(new, old, is_top=not path)
-    except (Appeared, FileNotFoundError):
+    except Appeared, FileNotFoundError:
         return False
     except OSError as error:
         if error.errno not in (*NO_SUCH_RENAME, errno.EXDEV):  # that is a lower layer of an overlay

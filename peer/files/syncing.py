@@ -27,6 +27,6 @@ def sync_all(
     for place in chain(first, places):
         try:
             sync_path(place)
-        except (FileNotFoundError, NotADirectoryError, PermissionError):
+        except FileNotFoundError, NotADirectoryError, PermissionError:
             if not may_be_gone:
                 raise

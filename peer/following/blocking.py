@@ -40,7 +40,7 @@ def follow(
     cancel: threading.Event | None = None,
     after: Fetched | None = None,
     serve_live: bool = False,
-) -> Generator[Fetched, None, None]:
+) -> Generator[Fetched]:
     """Fetch ``name`` or ``name@tag`` to ``dest``, then each version that replaces it. Each version
     is yielded once it is complete. Ends when ``cancel`` is set. A name that is bound to an origin
     is read there, as by :meth:`Peer.fetch`.
@@ -93,7 +93,7 @@ class _Lasting(Lasting):
 
     _to: ReplacedInPlace
 
-    def versions(self, stop: Cancel) -> Generator[Fetched, None, None]:
+    def versions(self, stop: Cancel) -> Generator[Fetched]:
         try:
             yield from super().versions(stop)
         except Forbidden:

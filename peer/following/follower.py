@@ -23,7 +23,7 @@ from tracker_raft.support.unused import Reminder
 
 EXIT_S: Final = 5.0
 """How long a program that ends waits for an unclosed follower, whose ``load`` may hang."""
-Versions = Callable[[Any, Cancel, Fetched | None], Generator[Fetched, None, None]]
+Versions = Callable[[Any, Cancel, Fetched | None], Generator[Fetched]]
 """Yields each version after the given one, until the token is set. It gets an owner first."""
 
 
@@ -137,7 +137,7 @@ class Handover:
             self._thread.join()
 
 
-class Following(AsyncClosing, Generator[Fetched, None, None]):
+class Following(AsyncClosing, Generator[Fetched]):
     """Gives each version of a name once it has arrived, in a ``for`` or ``async for`` loop.
 
     Without ``load``, it changes the files only while the loop asks for the next version, so give

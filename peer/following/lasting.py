@@ -64,7 +64,7 @@ class Lasting:
         self._start = Trouble(LOG, options.name)
         self._has_answer = self._has_looked_back = self._is_absent = False
 
-    def versions(self, stop: Cancel) -> Generator[Fetched, None, None]:
+    def versions(self, stop: Cancel) -> Generator[Fetched]:
         """Yield each version until ``stop`` is set. Raises as :func:`peer.following.follow`."""
         with closing(self._versions(stop)) as versions:
             while True:
@@ -85,7 +85,7 @@ class Lasting:
         """Give the same versions once more, except ``after``, which the program has."""
         self.last, self._has_answer, self._has_looked_back = after, True, False
 
-    def _versions(self, stop: Cancel) -> Generator[Fetched, None, None]:
+    def _versions(self, stop: Cancel) -> Generator[Fetched]:
         options = self._options
         if self.last is None and self._starts_alone():
             yield from self._begin_with_kept(stop)
@@ -121,7 +121,7 @@ class Lasting:
                 return True
         return False
 
-    def _while_answered(self, stop: Cancel) -> Generator[Fetched, None, None]:
+    def _while_answered(self, stop: Cancel) -> Generator[Fetched]:
         options = replace(self._options, on_wait=self._waits)
         if self.last is not None and self.last.binding_age_s is None:
             options = replace(options, signed_by=after_first(options.signed_by))
@@ -162,7 +162,7 @@ class Lasting:
             name = self._options.name
             LOG.warning("%s is not published; waiting for it. Check the name and tag", name)
 
-    def _begin_with_kept(self, stop: Cancel) -> Generator[Fetched, None, None]:
+    def _begin_with_kept(self, stop: Cancel) -> Generator[Fetched]:
         if self.last is None and not self._options.fresh and (kept := self.reopen(stop)):
             assert kept.record is not None
             self._options.on_version(kept.record)

@@ -23,9 +23,8 @@ from peer.transfer.download.name_watch import check_followed
 from peer.transfer.download.request import FetchRequest
 from tracker_raft.errors import LocalError
 
-_Peer = TypeVar("_Peer", bound=FollowingPeer)
-Owner = Callable[[], AbstractContextManager[_Peer]]
-_Handover = TypeVar("_Handover", bound=Handover)
+P = TypeVar("P", bound=FollowingPeer)
+Owner = Callable[[], AbstractContextManager[P]]
 
 
 def iterator(
@@ -50,12 +49,12 @@ def checked_for(peer: FollowingPeer, options: FollowOptions) -> FollowOptions:
     return replace(options, name=name, offline=offline)
 
 
-def run_follower(
+def run_follower[P: FollowingPeer, H: Handover](
     options: FollowOptions,
-    owner: Owner[_Peer],
+    owner: Owner[P],
     cancel: threading.Event | None,
-    deliver: Callable[[_Peer, FollowOptions, _Handover, Cancel], None],
-    handover: _Handover,
+    deliver: Callable[[P, FollowOptions, H, Cancel], None],
+    handover: H,
 ) -> None:
     """Do the work of a follower's thread. ``deliver`` gives versions to the handover, until its
     token is set."""

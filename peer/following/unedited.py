@@ -22,7 +22,7 @@ from contextlib import suppress
 from itertools import chain, islice
 from operator import attrgetter
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 from peer.content.manifest import FileEntry, Kind, Manifest, parents_of
 from peer.files.changing_files import ChangingFiles, Hashed
@@ -37,8 +37,6 @@ from peer.transfer.announce.file_monitor import IDLE_FILES_PER_S
 from peer.transfer.watching.versions import AGAIN_BYTES_S
 from tracker_raft.errors import LocalError
 from tracker_raft.support.system import real_time as time
-
-T = TypeVar("T")
 
 UNWATCHED_FILES: Final = 5 * IDLE_FILES_PER_S
 """How many files one :meth:`Unedited.sample` checks where the system reports nothing."""
@@ -233,7 +231,7 @@ def _is_same(old: FileEntry | None, new: FileEntry) -> bool:
     return old is not None and old.hashes == new.hashes and old.size == new.size
 
 
-def _below(directory: str, entries: Sequence[T], path_of: Callable[[T], str]) -> Sequence[T]:
+def _below[T](directory: str, entries: Sequence[T], path_of: Callable[[T], str]) -> Sequence[T]:
     """Return those of the sorted ``entries`` that lie in ``directory``, at any depth."""
     if not directory:
         return entries
@@ -254,6 +252,6 @@ def _hashed(source: SourceFile, piece_bytes: int, stopped: Callable[[], bool]) -
                 digests.append(hashlib.sha256(piece).digest())
         finally:
             os.close(fd)
-    except (LocalError, OSError):
+    except LocalError, OSError:
         return None
     return Hashed(source.size, piece_bytes, b"".join(digests))

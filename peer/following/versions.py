@@ -69,7 +69,7 @@ class Versions:
         self._busy_s = time.monotonic()
         """The time at which the follower last did more than look and wait."""
 
-    def after(self, last: Fetched | None) -> Generator[Fetched | Failure, None, None]:
+    def after(self, last: Fetched | None) -> Generator[Fetched | Failure]:
         """Yield the outcome of each fetch, without repeating the version ``last``."""
         options = self._options
         if last is None:

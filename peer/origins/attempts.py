@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Sequence
 from dataclasses import replace
-from typing import Final, TypeVar
+from typing import Final
 
 from peer.origins.files import (
     AddressLost,
@@ -18,14 +18,13 @@ from peer.origins.files import (
 from peer.origins.sameness import without_stated
 from peer.origins.whole import WrongDigest
 
-T = TypeVar("T")
 Files = Sequence[OriginFile]
 READS_MAX: Final = 4
 
 _log = logging.getLogger(__name__)
 
 
-def despite_changes(
+def despite_changes[T](
     read: Callable[[Files, Files], T], files: Files, list_again: Callable[[], Files]
 ) -> T:
     """Return the result of the first ``read`` that no change disturbs, or raise the last error.

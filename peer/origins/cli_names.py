@@ -54,6 +54,6 @@ def unbound(client: TrackerClient, name: str) -> bool:
     """Remove the binding of ``name`` to its origin, and return whether there was one."""
     try:
         client.unbind_origin(name)
-    except (NotFound, BadRequest):  # also a version, and trackers that know no origins
+    except NotFound, BadRequest:  # also a version, and trackers that know no origins
         return False
     return True

@@ -56,7 +56,7 @@ def _from_netrc(host: str) -> tuple[str, str | None, str | None] | None:
         return None
     except OSError as error:
         problem = error.strerror
-    except (netrc.NetrcParseError, UnicodeError):
+    except netrc.NetrcParseError, UnicodeError:
         problem = "it is malformed"  # the error quotes words of the file
     _log.warning("the netrc file %s is not used: %s", path, problem)
     return None

@@ -102,7 +102,7 @@ class HubOrigin:
 
         try:
             return in_either_spelling(f"hf:///{self._at.path}", listed)
-        except (AttributeError, KeyError, TypeError, ValueError):
+        except AttributeError, KeyError, TypeError, ValueError:
             raise OriginError(
                 f"{self._endpoint} sends a malformed list of files. Is HF_ENDPOINT right?"
             ) from None
@@ -199,5 +199,5 @@ def ask_json(
         query = next_query(reply.headers.get("Link", ""))
     try:
         return json.loads(text), query
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise OriginError(f"{url} does not answer with JSON. Is HF_ENDPOINT right?") from None

@@ -104,7 +104,7 @@ class FsspecOrigin:
                     self._file(place.removeprefix(top).removeprefix("/"), place, info)
                     for place, info in self._below(top)
                 ]
-            except (FileNotFoundError, NotADirectoryError):
+            except FileNotFoundError, NotADirectoryError:
                 if alone is None:
                     raise
                 below = []
@@ -210,7 +210,7 @@ class FsspecOrigin:
             return in_loop(limit_s, files, own, place, **options)
         try:
             return in_thread(limit_s, partial(getattr(files, method), place, **options))
-        except (Overdue, Interrupted):
+        except Overdue, Interrupted:
             files.clear_instance_cache()
             self._is_blocked = True
             raise
@@ -267,7 +267,7 @@ def failures(url: str, files: Any) -> Iterator[None]:
     """Translate the errors of a file system into :class:`OriginError` or :class:`Interrupted`."""
     try:
         yield
-    except (OriginError, Interrupted):
+    except OriginError, Interrupted:
         raise
     except Exception as error:
         found = _error_of(url, error)

@@ -71,7 +71,7 @@ def in_loop(
         raise Overdue.after(limit_s) from None
 
 
-def in_thread(limit_s: float, call: Callable[[], T]) -> T:
+def in_thread[T](limit_s: float, call: Callable[[], T]) -> T:
     """Run a blocking call in another thread, and return its result. After ``limit_s`` it is
     abandoned, and this raises :class:`Overdue`. Raises :class:`Interrupted` if the caller is
     cancelled."""

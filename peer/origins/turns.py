@@ -35,7 +35,7 @@ def turn(
                 has_waited = True
                 if not wait(random.uniform(0, POLL_S)):
                     break
-        except (Refused, Unavailable, OutcomeUnknown):
+        except Refused, Unavailable, OutcomeUnknown:
             pass
         yield has_waited
 

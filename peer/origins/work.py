@@ -249,7 +249,7 @@ class OriginWork:
         except NotFound:
             self._learn_all(call_aside(self._scope, "origin-final", self._final))
             return False
-        except (Unavailable, OutcomeUnknown):
+        except Unavailable, OutcomeUnknown:
             return True  # the pieces that are known go on being exchanged
         now_s = self._scope.now_s()
         if update.origin.draft != self._state.draft:

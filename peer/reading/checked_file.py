@@ -15,7 +15,7 @@ import hashlib
 import logging
 import os
 from collections.abc import Callable
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from peer.content.manifest import FileEntry
 from peer.content.pieces import HASH_BYTES
@@ -33,7 +33,6 @@ BATCH_BYTES: Final = 8 * 1024 * 1024
 """The bytes that one thread reads between two reports of progress."""
 THREADS_MAX: Final = 4
 
-T = TypeVar("T")
 
 _log = logging.getLogger(__name__)
 
@@ -139,7 +138,7 @@ class StoredPieces(NamedTuple):
         return is_hole(self.fd, start, length) and self.hash_at(start) == zero_hash(length)
 
 
-def with_repairs(
+def with_repairs[T](
     use: Callable[[], T],
     mend: Callable[[P2PError], object],
     *,
@@ -155,7 +154,7 @@ def with_repairs(
     return use()
 
 
-def repair(
+def repair[T](
     damage: P2PError,
     *,
     discard: Callable[[], object],

@@ -52,11 +52,10 @@ NAMES = (
 )
 """The deprecated fields. Each of them is also a field of ``Tuning``, which holds its default."""
 
-_Class = TypeVar("_Class", bound=type)
-_Tuning = TypeVar("_Tuning")
+Class = TypeVar("Class", bound=type)
 
 
-def resolve(former: Former, defaults: _Tuning) -> _Tuning:
+def resolve[T](former: Former, defaults: T) -> T:
     """Return the tuning ``defaults`` with the deprecated fields that a program gave.
 
     A program that gives a number expects the peer to keep to it. So a given number also switches
@@ -81,11 +80,11 @@ def resolve(former: Former, defaults: _Tuning) -> _Tuning:
     if "run_bytes_max" in former:  # a peer requests no run that it would refuse to serve
         target = former.get("run_bytes_target", usual.run_bytes_target)
         changes.update(run_bytes_target=min(target, former["run_bytes_max"]))
-    resolved: _Tuning = dataclasses.replace(usual, **changes)
+    resolved: T = dataclasses.replace(usual, **changes)
     return resolved
 
 
-def with_former_fields(defaults: object) -> Callable[[_Class], _Class]:
+def with_former_fields(defaults: object) -> Callable[[Class], Class]:
     """Let a dataclass with the field ``former_fields`` take and show those of :data:`NAMES`.
 
     A field that was not given shows its value in the tuning ``defaults``.
@@ -94,7 +93,7 @@ def with_former_fields(defaults: object) -> Callable[[_Class], _Class]:
     return lambda cls: _add_fields(cls, shown)
 
 
-def _add_fields(cls: _Class, defaults: Former) -> _Class:
+def _add_fields[Class: type](cls: Class, defaults: Former) -> Class:
     def show(self: Any, name: str) -> Any:
         warnings.warn(f"PeerLimits.{name} is deprecated", DeprecationWarning, stacklevel=2)
         return self.former.get(name, defaults[name])

@@ -19,15 +19,13 @@ import warnings
 from collections.abc import Callable
 from contextlib import suppress
 from types import FunctionType
-from typing import Any, TypeVar
+from typing import Any
 
 from peer.support.collector import THREAD_NAME
 from peer.tasks.runner import THREADS
 from tracker_raft.errors import Busy, LocalError
 from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system import real_time as time
-
-_Class = TypeVar("_Class", bound=type)
 
 POLL_S = 0.5
 _PORT = r"^(\[.*\]|[^:]*):\d+$"
@@ -46,7 +44,7 @@ class _Life:
     is_closed: bool = False
 
 
-def managed(cls: _Class) -> _Class:
+def managed[Class: type](cls: Class) -> Class:
     """Give the class ``Peer`` its finalizer, and make its public methods work after a fork."""
     build, close = vars(cls)["__init__"], vars(cls)["close"]
 

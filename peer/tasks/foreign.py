@@ -7,12 +7,10 @@ import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import wait
 from contextlib import contextmanager
-from typing import Final, TypeVar
+from typing import Final
 
 from peer.tasks.scope import Closing, Scope
 from tracker_raft.support.system.cancel import Cancel, interrupted_by, interrupting
-
-T = TypeVar("T")
 
 LOOK_S: Final = 0.05
 """The interval at which a caller's cancel event is polled. A blocking wait could be ended only by
@@ -67,7 +65,7 @@ def interrupted_after(seconds: float | None) -> Iterator[Cancel]:
         yield late
 
 
-def call_aside(scope: Scope, name: str, call: Callable[[], T], *, grace_s: float = GRACE_S) -> T:
+def call_aside[T](scope: Scope, name: str, call: Callable[[], T], *, grace_s: float = GRACE_S) -> T:
     """Run ``call`` in another thread, and return its result. It may block in code that no token
     wakes: a caller's function, a name server, an HTTP library. It must hold nothing that the end of
     ``scope`` needs.

@@ -15,19 +15,15 @@ from collections.abc import Callable, Hashable, Iterator
 from concurrent.futures import Future
 from contextlib import contextmanager
 from functools import partial
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from peer.tasks.scope import Closing, Loop, Scope
 from tracker_raft.errors import Busy, P2PError
 from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system.cancel import Cancel
 
-T = TypeVar("T")
-K = TypeVar("K", bound=Hashable)
-J = TypeVar("J", bound="Job[Any]")
 
-
-class Job(Generic[T]):
+class Job[T]:
     """A piece of work that several callers share. A subclass implements :meth:`run`, and adds
     whatever callers watch while it runs."""
 
@@ -46,7 +42,7 @@ class Job(Generic[T]):
 
 
 @dataclass(slots=True)
-class _Entry(Generic[K]):
+class _Entry[K: Hashable]:
     key: K
     callers: int = 0
     wanted_until_s: float = 0.0
@@ -54,7 +50,7 @@ class _Entry(Generic[K]):
     """Whether the job has been cancelled, or is about to be, because no caller wants it."""
 
 
-class Jobs(Generic[K, J]):
+class Jobs[K: Hashable, J: "Job[Any]"]:
     """A table of shared jobs, one for each key, which end with ``scope``. Any thread may use it.
 
     ``name`` names their threads. ``limit`` is the most jobs at a time, and ``what`` is their plural

@@ -7,21 +7,18 @@ from collections.abc import Callable, Iterable
 from concurrent.futures import Future
 from functools import partial
 from itertools import chain, islice
-from typing import Final, TypeVar
+from typing import Final
 
 from peer.tasks.pool import Pool
 from peer.tasks.scope import Scope
 from tracker_raft.errors import Busy
-
-T = TypeVar("T")
-R = TypeVar("R")
 
 AHEAD: Final = 4
 """The number of items that are queued for each thread: enough to keep it busy, and few enough to
 stop soon."""
 
 
-def in_parallel(
+def in_parallel[T, R](
     name: str,
     work: Callable[[T], R],
     items: Iterable[T],
@@ -54,7 +51,7 @@ def in_parallel(
                 future.cancel()
 
 
-def _begin(pool: Pool | None, work: Callable[[], R]) -> Future[R]:
+def _begin[R](pool: Pool | None, work: Callable[[], R]) -> Future[R]:
     if pool is not None:
         try:
             return pool.submit(work)

@@ -224,7 +224,7 @@ def join(listener: Listener) -> PathEvents | None:
     with _lock:
         try:
             _shared = _shared or PathEvents()
-        except (OSError, Busy):
+        except OSError, Busy:
             return None
         _shared.listeners.add(listener)
         return _shared

@@ -122,7 +122,7 @@ class PathWatch:
             for path in group:
                 try:
                     routes.watch(os.fsencode(Path(path).absolute()), path, inside=inside)
-                except (OSError, ValueError, RecursionError):
+                except OSError, ValueError, RecursionError:
                     sees = False
         events.keep(self._hear, routes.added)
         return sees

@@ -6,12 +6,10 @@ import threading
 from collections.abc import Iterable
 from concurrent.futures import FIRST_COMPLETED, Future, InvalidStateError, wait
 from contextlib import suppress
-from typing import Any, TypeVar
+from typing import Any
 
 from peer.tasks.scope import Closing
 from tracker_raft.support.system.cancel import Cancel
-
-T = TypeVar("T")
 
 
 def wait_for(
@@ -29,7 +27,7 @@ def wait_for(
     return any(one.done() for one in awaited)
 
 
-def result_of(future: Future[T], cancel: Cancel) -> T:
+def result_of[T](future: Future[T], cancel: Cancel) -> T:
     """Wait for ``future``, and return its result. Raises its error, or :class:`Closing` if
     ``cancel`` is set first."""
     if not wait_for([future], cancel):

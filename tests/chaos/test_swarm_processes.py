@@ -71,7 +71,7 @@ class Child:
         try:
             self.process.stdin.close()
             self.process.wait(10)
-        except (BrokenPipeError, subprocess.TimeoutExpired):
+        except BrokenPipeError, subprocess.TimeoutExpired:
             self.process.kill()
             self.process.wait()
 

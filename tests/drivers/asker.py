@@ -25,7 +25,7 @@ class Asker:
             try:
                 self.link.send(messages.encode_request(0, Hello(PEER_PROTOCOL_VERSION, peer)))
                 assert self.reply(0)["protocol"] == PEER_PROTOCOL_VERSION
-            except (Lost, Answered):
+            except Lost, Answered:
                 self.link.close()
                 raise
 

@@ -17,7 +17,7 @@ def processes_naming(text: object) -> list[psutil.Process]:
         try:
             if process.pid != os.getpid() and str(text) in " ".join(process.cmdline()):
                 found.append(process)
-        except (psutil.NoSuchProcess, psutil.AccessDenied):
+        except psutil.NoSuchProcess, psutil.AccessDenied:
             continue
     return found
 

@@ -31,7 +31,7 @@ def is_running(pid: int) -> bool:
     files, and ``userdel`` finds its user busy."""
     try:
         state, *fields = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return False
     return state not in b"ZX" or int(fields[16]) > 1
 

@@ -5,17 +5,14 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 from pathlib import Path
-from typing import TypeVar
 
 LIMIT_S = 60.0
 """Far more than any condition takes; a busy machine must not fail a test."""
 
 POLL_S = 0.005
 
-T = TypeVar("T")
 
-
-def succeeding(attempt: Callable[[], T], limit_s: float = LIMIT_S) -> T:
+def succeeding[T](attempt: Callable[[], T], limit_s: float = LIMIT_S) -> T:
     """The result of ``attempt``, which is repeated while it fails an assertion."""
     until_s = time.monotonic() + limit_s
     while True:
@@ -32,7 +29,7 @@ def bytes_at(path: Path) -> bytes | None:
     fails when another thread or process removes it in between."""
     try:
         return path.read_bytes()
-    except (FileNotFoundError, ProcessLookupError):  # the second is how /proc says it
+    except FileNotFoundError, ProcessLookupError:  # the second is how /proc says it
         return None
 
 

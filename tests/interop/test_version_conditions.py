@@ -67,7 +67,7 @@ def differs(name):
     expected = recorded()[name]
     try:
         return hash_of(SHORT[name]) != expected
-    except (AssertionError, KeyError, P2PError):  # a step of the log, or a table, lacks what it had
+    except AssertionError, KeyError, P2PError:  # a step of the log, or a table, lacks what it had
         return True
 
 

@@ -66,7 +66,7 @@ def test_arbitrary_bytes_are_messages_or_a_definite_refusal(
     try:
         for chunk in chunks_of(stream, cuts):
             read.extend(decoder.feed(chunk))
-    except (BadRequest, TooLarge):
+    except BadRequest, TooLarge:
         pass
     for message in read:
         assert all(type(key) is str for key in message)

@@ -142,7 +142,7 @@ def _output_gone() -> bool:
     """Whether the reader of stdout has gone. If so, stdout is redirected to the null device."""
     try:
         output = sys.stdout.fileno()
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False  # not a file, as under a test runner
     watch = select.poll()
     watch.register(output, 0)  # errors and hang-ups are always reported

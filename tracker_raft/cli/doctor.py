@@ -137,6 +137,6 @@ def _wrong_clocks(trackers: str | None) -> list[Diagnosis]:
     try:
         with TrackerClient(settings=cluster_meant(trackers)) as client:
             found = check_clocks(clocks_at(client, client.endpoints))
-    except (click.UsageError, P2PError):
+    except click.UsageError, P2PError:
         return []
     return [one for one in found if one.severity is not Severity.OK]

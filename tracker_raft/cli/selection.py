@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 from click.core import ParameterSource
@@ -42,10 +42,9 @@ from tracker_raft.support.system.user_dirs import APP, NO_HOME, user_data
 _FOUND = f"{__name__}.found"
 """The key in click's ``meta`` that caches the data directory of the only tracker on this machine
 (:func:`_only_tracker`)."""
-_Function = TypeVar("_Function", bound=Callable[..., Any])
 
 
-def trackers_option(function: _Function) -> _Function:
+def trackers_option[Function: Callable[..., Any]](function: Function) -> Function:
     """Add ``--trackers``, ``--data-dir``, ``--config`` and ``--identity``. Every command that asks
     trackers has them. It receives only the first, and passes that to :func:`cluster_meant`."""
 
@@ -166,7 +165,7 @@ def _require_usable(data_dir: Path, user: str) -> None:
     the command to run as that user."""
     try:
         Credentials.found(data_dir / DIRECTORY)
-    except (PermissionError, LocalError):
+    except PermissionError, LocalError:
         raise LocalError(
             f"data directory {data_dir} belongs to user {user}; nothing was done. Run the command "
             f"as that user: {command_for(SingleTracker(data_dir.absolute(), user=user))}"

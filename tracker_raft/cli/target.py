@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 
@@ -16,10 +16,8 @@ from tracker_raft.cluster.state import Layout
 from tracker_raft.errors import BadRequest, LocalError, NotFound
 from tracker_raft.support.system.user_dirs import user_data
 
-_Function = TypeVar("_Function", bound=Callable[..., Any])
 
-
-def data_dir_option(function: _Function) -> _Function:
+def data_dir_option[Function: Callable[..., Any]](function: Function) -> Function:
     return click.option(
         "--data-dir",
         type=given_path,

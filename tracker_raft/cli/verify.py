@@ -92,7 +92,7 @@ def _no_members(data_dir: Path, names: Collection[str]) -> set[str]:
 
     try:
         layout = Layout.load(data_dir)
-    except (P2PError, OSError):  # damaged, or a copy of another user: every directory counts
+    except P2PError, OSError:  # damaged, or a copy of another user: every directory counts
         return set()
     if layout is None:
         return set()

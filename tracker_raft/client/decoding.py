@@ -87,7 +87,7 @@ def is_true(value: object) -> bool:
 # -- decoding -------------------------------------------------------------------------------------
 
 
-def read_reply(operation: Operation, reply: Reply, kind: Kind[T], /, **given: object) -> T:
+def read_reply[T](operation: Operation, reply: Reply, kind: Kind[T], /, **given: object) -> T:
     """Decode a whole reply as :func:`decode` does.
 
     If that fails, the operation has happened all the same. So this raises :class:`OutcomeUnknown`
@@ -99,7 +99,7 @@ def read_reply(operation: Operation, reply: Reply, kind: Kind[T], /, **given: ob
         raise _undecodable(operation, reply, error) from error
 
 
-def read_key(operation: Operation, reply: Reply, key: str, kind: Kind[T]) -> T:
+def read_key[T](operation: Operation, reply: Reply, key: str, kind: Kind[T]) -> T:
     """Decode one key of a reply. Raises as :func:`read_reply` does."""
     try:
         return decoder(kind, key)(reply.body[key])
@@ -118,7 +118,7 @@ def _undecodable(
     )
 
 
-def decode(kind: Kind[T], row: object, /, **given: object) -> T:
+def decode[T](kind: Kind[T], row: object, /, **given: object) -> T:
     """Decode a part of a reply. ``given`` has the fields of a dataclass that are not read from it.
 
     A malformed value raises errors such as KeyError, so call this inside :func:`read_reply`.
@@ -126,19 +126,19 @@ def decode(kind: Kind[T], row: object, /, **given: object) -> T:
     return _decode(kind, row, given)
 
 
-def _decode(kind: Kind[T], row: object, given: Mapping[str, object]) -> T:
+def _decode[T](kind: Kind[T], row: object, given: Mapping[str, object]) -> T:
     if not given:
         return decoder(kind)(row)
     result: T = _dataclass_decoder(kind, *given)(row, given)
     return result
 
 
-def decode_key(row: Mapping[str, Any], key: str, kind: Kind[T]) -> T:
+def decode_key[T](row: Mapping[str, Any], key: str, kind: Kind[T]) -> T:
     """Decode one key of a part of a reply. Raises as :func:`decode` does."""
     return decoder(kind, key)(row[key])
 
 
-def decoder(kind: Kind[T], key: str = "") -> Callable[[Any], T]:
+def decoder[T](kind: Kind[T], key: str = "") -> Callable[[Any], T]:
     """Return the function that decodes a value of this kind. Its errors name ``key``."""
     return _type_decoder(kind, key) if isinstance(kind, _TYPES) else kind
 

@@ -107,7 +107,7 @@ def as_before(data_dir: Path) -> Launch:
     this process."""
     try:
         value = read_json(data_dir / LAUNCH_NAME) or {}
-    except (Damaged, OSError):
+    except Damaged, OSError:
         value = {}  # the defaults will do
     level, form = value.get("log_level"), value.get("log_format")
     return Launch(

@@ -19,7 +19,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from types import TracebackType
-from typing import Any, ParamSpec, Self, TypeVar
+from typing import Any, Self
 
 from tracker_raft.client.calls.arguments import CHANGE_S
 from tracker_raft.cluster import listening, ports, status, targets
@@ -67,16 +67,12 @@ def _forked() -> None:
 os.register_at_fork(after_in_child=_forked)
 
 
-_P = ParamSpec("_P")
-_R = TypeVar("_R")
-
-
-def _timeout_s_too(function: Callable[_P, _R]) -> Callable[_P, _R]:
+def _timeout_s_too[**P, R](function: Callable[P, R]) -> Callable[P, R]:
     """Decorate a method so that it also accepts ``timeout_s``, the name of ``deadline_s`` in
     release 0.1."""
 
     @functools.wraps(function)
-    def call(*arguments: _P.args, **named: _P.kwargs) -> _R:
+    def call(*arguments: P.args, **named: P.kwargs) -> R:
         if "timeout_s" in named:
             named["deadline_s"] = named.pop("timeout_s")
         return function(*arguments, **named)

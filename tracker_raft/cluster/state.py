@@ -51,7 +51,7 @@ def read_json(path: Path) -> dict[str, Any] | None:
     """
     try:
         value = json.loads(read_own(path))
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return None
     except OSError as error:
         if error.errno == errno.ELOOP:
@@ -188,7 +188,7 @@ class ProcessMark:
         invalid."""
         try:
             value = read_json(path)
-        except (Damaged, LocalError):
+        except Damaged, LocalError:
             return None
         if value is None:
             return None

@@ -236,7 +236,7 @@ def ask_trackers(
             said = ask_status(address, timeout_s, identity)
             place = NodePlace(str(said["node"]), address, Address.parse(str(said["raft"])))
             return NodeReport(place, int(said["pid"]), said=said)
-        except (KeyError, TypeError, ValueError):
+        except KeyError, TypeError, ValueError:
             return "this version cannot decode its status"
         except P2PError as error:
             return _reason(error)

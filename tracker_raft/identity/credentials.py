@@ -420,7 +420,7 @@ def _former(directory: Path) -> list[str]:
     """Hashes of the earlier authorities of the trackers."""
     try:
         words = read(directory / FORMER).decode("ascii").split()
-    except (FileNotFoundError, UnicodeDecodeError):
+    except FileNotFoundError, UnicodeDecodeError:
         return []
     return [word for word in words if parse_content_hex(word) is not None]
 

@@ -121,7 +121,7 @@ def _text(value: bytes) -> str:
 def _bytes(what: str, text: str, length: int) -> bytes:
     try:
         value = base64.b64decode(text + "=" * (-len(text) % 4), altchars=b"-_", validate=True)
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         value = b""
     if len(value) != length:
         raise BadRequest(

@@ -119,7 +119,7 @@ def _parsed(given: str | bytes, what: str) -> ClusterSecret:
             raise ValueError("its checksum is missing")
         former = tuple(bytes.fromhex(one.hex()) for one in fields["former"])
         return ClusterSecret(Issuer.parse(fields["files"]), former, SignerTrust(fields["trust"]))
-    except (ValueError, LookupError, TypeError, AttributeError, zlib.error, Damaged):
+    except ValueError, LookupError, TypeError, AttributeError, zlib.error, Damaged:
         # Without the cause, which could quote a private key.
         raise BadRequest(f"{what} is incomplete or damaged; copy the whole line again") from None
 

@@ -43,7 +43,7 @@ def is_signed(key: bytes, signature: bytes, text: bytes) -> bool:
 
     try:
         Ed25519PublicKey.from_public_bytes(key).verify(signature, text)
-    except (InvalidSignature, ValueError):
+    except InvalidSignature, ValueError:
         return False
     return text != b""
 
@@ -53,5 +53,5 @@ def _der_of(pem: bytes) -> bytes:
     lines = pem.split(b"-----")
     try:
         return b64decode(lines[2])
-    except (IndexError, ValueError):
+    except IndexError, ValueError:
         return b""

@@ -17,16 +17,13 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Iterable, Sequence
 from operator import contains, getitem, setitem
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 
 PARTS: Final = 64
 _MASK: Final = PARTS - 1
 
-K = TypeVar("K")
-V = TypeVar("V")
 
-
-class WideDict(Generic[K, V]):
+class WideDict[K, V]:
     """A mapping that is split into many dicts, so that no resize pauses for long."""
 
     __slots__ = ("_parts",)
@@ -74,22 +71,22 @@ def _part() -> dict[Any, Any]:
     return part
 
 
-def any_in(homes: Sequence[dict[K, V]], keys: Iterable[K]) -> bool:
+def any_in[K, V](homes: Sequence[dict[K, V]], keys: Iterable[K]) -> bool:
     """Return whether any of ``keys`` is in the corresponding dict of ``homes``."""
     return any(map(contains, homes, keys))
 
 
-def get_each(homes: Sequence[dict[K, V]], keys: Iterable[K]) -> list[V]:
+def get_each[K, V](homes: Sequence[dict[K, V]], keys: Iterable[K]) -> list[V]:
     """The value of each of ``keys``, all of which must exist."""
     return [*map(getitem, homes, keys)]
 
 
-def set_each(homes: Sequence[dict[K, V]], keys: Iterable[K], values: Iterable[V]) -> None:
+def set_each[K, V](homes: Sequence[dict[K, V]], keys: Iterable[K], values: Iterable[V]) -> None:
     """Set the value of each of ``keys``."""
     deque(map(setitem, homes, keys, values), maxlen=0)
 
 
-def set_each_default(
+def set_each_default[K, V](
     homes: Sequence[dict[K, V]], keys: Iterable[K], values: Iterable[V]
 ) -> list[V]:
     """Call ``setdefault`` for each key on its dict in ``homes``, and return the resulting

@@ -150,7 +150,7 @@ def request_of(data: bytes) -> tuple[int, int]:
     try:
         unpacker.read_array_header()
         return unpacker.unpack(), unpacker.unpack()
-    except (ValueError, msgpack.UnpackException):
+    except ValueError, msgpack.UnpackException:
         return 0, 0
 
 
@@ -181,6 +181,6 @@ def _check(rows: tuple[Any, ...], bodies_are: frozenset[type]) -> None:
                 break
         else:
             return
-    except (TypeError, ValueError):  # a row does not have four items
+    except TypeError, ValueError:  # a row does not have four items
         pass
     raise BadRequest("log entry with a malformed operation")

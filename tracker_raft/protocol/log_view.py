@@ -43,7 +43,7 @@ def _members(packed: bytes) -> dict[str, Any]:
     try:
         rows = msgpack.unpackb(packed)["members"]
         names = [f"{row['node']}{'' if row['votes'] else ' (learns)'}" for row in rows]
-    except (ValueError, TypeError, KeyError, msgpack.UnpackException):
+    except ValueError, TypeError, KeyError, msgpack.UnpackException:
         return {"note": "members that cannot be decoded"}
     return {"note": f"members: {', '.join(names)}"}
 

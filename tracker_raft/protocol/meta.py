@@ -191,6 +191,6 @@ def _scalar(value: object) -> object:
     if callable(item := getattr(value, "item", None)):
         try:
             return item()
-        except (ValueError, RuntimeError, TypeError):  # it has several elements
+        except ValueError, RuntimeError, TypeError:  # it has several elements
             pass
     return value

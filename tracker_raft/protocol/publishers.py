@@ -108,7 +108,7 @@ class PublisherList(AsJson):
                 or found.packed() != data
             ):
                 raise ValueError
-        except (TypeError, ValueError, msgpack.UnpackException):
+        except TypeError, ValueError, msgpack.UnpackException:
             raise BadRequest(
                 f"list of publishers is {brief(data)}, expected a signature and up to {LISTED_MAX} "
                 f"different keys in order, with an owner"

@@ -111,7 +111,7 @@ def _require_few_values(body: bytes | bytearray | memoryview, values_max: int) -
                 announced += 2 * unpacker.read_map_header()
             else:
                 skip()
-    except (IndexError, ValueError, msgpack.exceptions.UnpackException):
+    except IndexError, ValueError, msgpack.exceptions.UnpackException:
         return  # decoding fails at the same place, and says why
     if announced > values_max:
         raise TooLarge(f"frame with {announced} values or more, limit {values_max}; not read")

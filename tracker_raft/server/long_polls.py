@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections import OrderedDict, deque
 from collections.abc import Callable, Hashable, Iterable
-from typing import Final, Generic, Protocol, TypeVar
+from typing import Final, Protocol
 
 from tracker_raft.raft.interfaces import Scheduler
 from tracker_raft.support.boundary import Boundary
@@ -32,10 +32,7 @@ class LongPoll(Hashable, Protocol):
     """The timer tick at which the poll ends at the latest, or None once it has ended."""
 
 
-Poll = TypeVar("Poll", bound=LongPoll)
-
-
-class LongPolls(Generic[Poll]):
+class LongPolls[Poll: LongPoll]:
     """The long polls of one kind on this tracker. ``end`` answers one, and calls :meth:`ended`.
     While ``is_held()``, the polls of a wave end slowly, or when their time is over."""
 

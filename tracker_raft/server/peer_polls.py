@@ -6,7 +6,7 @@ They have fair limits, like watches (:mod:`tracker_raft.support.net.budgets`).
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterable
-from typing import Final, TypeVar
+from typing import Final
 
 from tracker_raft.errors import P2PError, ShuttingDown
 from tracker_raft.raft.interfaces import Scheduler
@@ -136,10 +136,9 @@ class PeerPolls:
         return f"<PeerPolls {len(self)} {self.what}>"
 
 
-_Key = TypeVar("_Key", bound=Hashable)
-
-
-def _take_out(table: dict[_Key, dict[PeerPoll, None]], key: _Key, poll: PeerPoll) -> None:
+def _take_out[Key: Hashable](
+    table: dict[Key, dict[PeerPoll, None]], key: Key, poll: PeerPoll
+) -> None:
     del table[key][poll]
     if not table[key]:
         del table[key]

@@ -228,7 +228,7 @@ class Requests:
         tracker that has just started knows nothing of recent leases and roles."""
         try:
             handler(request)
-        except (NotFound, Forbidden, Conflict):
+        except NotFound, Forbidden, Conflict:
             self.when_current(request, partial(handler, request))
 
     def when_current(self, request: ClientRequest, work: Callable[[], None]) -> None:

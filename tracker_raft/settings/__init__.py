@@ -223,7 +223,7 @@ def last_recorded() -> dict[str, Any]:
     empty if none can be read."""
     try:
         found = None if (state := user_state()) is None else json.loads(read_own(state / LAST_NAME))
-    except (OSError, ValueError, LocalError):
+    except OSError, ValueError, LocalError:
         return {}
     return found if isinstance(found, dict) else {}
 

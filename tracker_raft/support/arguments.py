@@ -55,8 +55,7 @@ Labels: TypeAlias = Annotated[str | Mapping[str, str], "labels"]
 Selector: TypeAlias = Annotated[str | Mapping[str, str], "selector"]
 """Labels that select hosts. An empty dict is refused, because it would select all hosts."""
 
-_Function = TypeVar("_Function", bound=Callable[..., Any])
-_Class = TypeVar("_Class", bound=type)
+Function = TypeVar("Function", bound=Callable[..., Any])
 _BUILT_IN: Final = (str, bytes, bytearray, bool, int, float, list, tuple, set, dict, NoneType)
 
 
@@ -355,7 +354,7 @@ class _Forms(dict[str, _Form]):
         else:
             try:
                 hint = _hint(annotation, owner.__module__)
-            except (NameError, TypeError):  # the class is for type checkers only, or is a mock
+            except NameError, TypeError:  # the class is for type checkers only, or is a mock
                 return _ANYTHING
         form = self[name] = _form_of(hint, name)
         return form
@@ -367,7 +366,9 @@ def _hint(annotation: object, module: str) -> object:
     return get_type_hints(holder, vars(sys.modules[module]), include_extras=True)["it"]
 
 
-def checked(function: _Function, forwards_to: type | None = None) -> _Function:
+def checked[Function: Callable[..., Any]](
+    function: Function, forwards_to: type | None = None
+) -> Function:
     """Check and convert the arguments of each call. ``forwards_to``: the class that gets the
     ``**keywords`` of the function."""
     if _is_checked(function):
@@ -399,14 +400,14 @@ def checked(function: _Function, forwards_to: type | None = None) -> _Function:
                 complete(error, options)
             raise
 
-    return cast(_Function, call)
+    return cast(Function, call)
 
 
-def checked_with_hint(hint: str) -> Callable[[_Function], _Function]:
+def checked_with_hint(hint: str) -> Callable[[Function], Function]:
     """Return a decorator like :func:`checked`, for a method that users mistake for another. It adds
     the sentence ``hint`` to the error about a wrong, missing or unknown argument."""
 
-    def decorate(function: _Function) -> _Function:
+    def decorate(function: Function) -> Function:
         inner = checked(function)
 
         @functools.wraps(function)
@@ -422,12 +423,12 @@ def checked_with_hint(hint: str) -> Callable[[_Function], _Function]:
                     raise TypeError(f"{error}. {hint}") from None
                 raise  # the arguments were right
 
-        return cast(_Function, call)
+        return cast(Function, call)
 
     return decorate
 
 
-def checked_methods(cls: _Class) -> _Class:
+def checked_methods[Class: type](cls: Class) -> Class:
     """Apply :func:`checked` to the constructor and to the public methods, also inherited ones."""
     members = {name: one for base in reversed(cls.__mro__) for name, one in vars(base).items()}
     for name, member in members.items():

@@ -47,7 +47,7 @@ class AsJson:
         """Make pydantic, and so an annotated FastAPI route, write the JSON of :meth:`to_dict`."""
         try:
             schema = handler(source)
-        except (NameError, TypeError, RuntimeError):  # pydantic does not know the type of a field
+        except NameError, TypeError, RuntimeError:  # pydantic does not know the type of a field
             schema = {"type": "is-instance", "cls": cls}
         writer = {
             "type": "function-plain",

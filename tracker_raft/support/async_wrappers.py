@@ -14,7 +14,7 @@ import functools
 from collections.abc import AsyncIterator, Callable, Coroutine, Generator, Iterator
 from contextlib import suppress
 from itertools import islice
-from typing import Any, Concatenate, Final, Generic, ParamSpec, Protocol, Self, TypeVar
+from typing import Any, Concatenate, Final, Protocol, Self, TypeVar
 
 from tracker_raft.errors import BadRequest
 from tracker_raft.support.arguments import in_seconds
@@ -33,25 +33,22 @@ class _AsyncClosable(Protocol):
     async def aclose(self) -> None: ...
 
 
-_P = ParamSpec("_P")
-_T = TypeVar("_T")
-_T_co = TypeVar("_T_co", covariant=True)
-_Blocking = TypeVar("_Blocking", bound=_Closable)
-_Opened = TypeVar("_Opened", bound=_AsyncClosable)
-_Opened_co = TypeVar("_Opened_co", bound=_AsyncClosable, covariant=True)
+T = TypeVar("T")
+T_co = TypeVar("T_co", covariant=True)
+Opened_co = TypeVar("Opened_co", bound=_AsyncClosable, covariant=True)
 
 
-class _Stream(_AsyncClosable, Protocol[_T_co]):
-    def __aiter__(self) -> AsyncIterator[_T_co]: ...
+class _Stream(_AsyncClosable, Protocol[T_co]):
+    def __aiter__(self) -> AsyncIterator[T_co]: ...
 
 
-class Wrapper(Generic[_Blocking]):
+class Wrapper[Blocking: _Closable]:
     """An asynchronous object that leaves its work to a blocking one."""
 
-    blocking: _Blocking
+    blocking: Blocking
 
     @classmethod
-    def around(cls, blocking: _Blocking) -> Self:
+    def around(cls, blocking: Blocking) -> Self:
         """Wrap a blocking object that exists already. Closing one of the two closes both."""
         wrapper = cls.__new__(cls)
         wrapper.blocking = blocking
@@ -81,13 +78,13 @@ class Wrapper(Generic[_Blocking]):
         return f"<{type(self).__name__} around {self.blocking!r}>"
 
 
-class Opening(Coroutine[Any, Any, _Opened_co]):
+class Opening(Coroutine[Any, Any, Opened_co]):
     """A coroutine whose result must be closed. Await it, or use it in ``async with``."""
 
-    def __init__(self, coroutine: Coroutine[Any, Any, _Opened_co]) -> None:
+    def __init__(self, coroutine: Coroutine[Any, Any, Opened_co]) -> None:
         self._coroutine = coroutine
 
-    def __await__(self) -> Generator[Any, Any, _Opened_co]:
+    def __await__(self) -> Generator[Any, Any, Opened_co]:
         return self._coroutine.__await__()
 
     def send(self, value: Any) -> Any:
@@ -99,35 +96,35 @@ class Opening(Coroutine[Any, Any, _Opened_co]):
     def close(self) -> None:
         self._coroutine.close()
 
-    async def __aenter__(self) -> _Opened_co:
+    async def __aenter__(self) -> Opened_co:
         self._opened = await self._coroutine
         return self._opened
 
     async def __aexit__(self, *exc_info: object) -> None:
         await self._opened.aclose()
 
-    async def __aiter__(self: Opening[_Stream[_T]]) -> AsyncIterator[_T]:
+    async def __aiter__(self: Opening[_Stream[T]]) -> AsyncIterator[T]:
         async with self as stream:
             async for item in stream:
                 yield item
 
 
-def arguments_of(
-    cls: Callable[_P, object],
-) -> Callable[[Callable[..., None]], Callable[Concatenate[Any, _P], None]]:
+def arguments_of[**P](
+    cls: Callable[P, object],
+) -> Callable[[Callable[..., None]], Callable[Concatenate[Any, P], None]]:
     """Give an ``__init__`` the signature of ``cls``, for type checkers and for ``help()``."""
     return functools.wraps(vars(cls)["__init__"], assigned=(), updated=())
 
 
-def awaitable(
-    method: Callable[Concatenate[Any, _P], _T],
+def awaitable[**P, T](
+    method: Callable[Concatenate[Any, P], T],
     run: Callable[[functools.partial[Any]], Any] = lambda call: call(),
-) -> Callable[Concatenate[Wrapper[Any], _P], Coroutine[Any, Any, _T]]:
+) -> Callable[Concatenate[Wrapper[Any], P], Coroutine[Any, Any, T]]:
     """Make a method that awaits ``method`` of the blocking object. ``run`` makes the call in its
     thread, and may add arguments. The wait for a thread counts towards the call's deadline."""
 
     @functools.wraps(method)
-    async def call(self: Wrapper[Any], /, *arguments: _P.args, **named: _P.kwargs) -> _T:
+    async def call(self: Wrapper[Any], /, *arguments: P.args, **named: P.kwargs) -> T:
         bound = functools.partial(getattr(self.blocking, method.__name__), *arguments, **named)
         limit_s = self._deadline_s(named.get("deadline_s"))
         async with in_lane(
@@ -135,67 +132,67 @@ def awaitable(
         ) as late_s:
             if late_s and limit_s is not None:
                 bound.keywords["deadline_s"] = max(limit_s - late_s, LEAST_S)
-            result: _T = await awaited(lambda: run(bound))
+            result: T = await awaited(lambda: run(bound))
         return result
 
     return call
 
 
-def polling(
-    method: Callable[Concatenate[Any, _P], _T], polls: Callable[..., Polls[_T]]
-) -> Callable[Concatenate[Wrapper[Any], _P], Coroutine[Any, Any, _T]]:
+def polling[**P, T](
+    method: Callable[Concatenate[Any, P], T], polls: Callable[..., Polls[T]]
+) -> Callable[Concatenate[Wrapper[Any], P], Coroutine[Any, Any, T]]:
     """Make a method that waits as ``method`` does. ``polls`` takes the same arguments, and leaves
     the pauses to its caller."""
 
     @functools.wraps(method)
-    async def call(self: Wrapper[Any], /, *arguments: _P.args, **named: _P.kwargs) -> _T:
+    async def call(self: Wrapper[Any], /, *arguments: P.args, **named: P.kwargs) -> T:
         lane = id(self.blocking), method
         return await polled(polls(self.blocking, *arguments, **named), lambda: lane)
 
     return call
 
 
-def immediate(
-    method: Callable[Concatenate[Any, _P], _T],
-) -> Callable[Concatenate[Wrapper[Any], _P], _T]:
+def immediate[**P, T](
+    method: Callable[Concatenate[Any, P], T],
+) -> Callable[Concatenate[Wrapper[Any], P], T]:
     """Make a plain, not asynchronous, method that calls ``method`` of the blocking object. This
     suits a method that never waits, because its result does the work."""
 
     @functools.wraps(method)
-    def call(self: Wrapper[Any], /, *arguments: _P.args, **named: _P.kwargs) -> _T:
-        result: _T = getattr(self.blocking, method.__name__)(*arguments, **named)
+    def call(self: Wrapper[Any], /, *arguments: P.args, **named: P.kwargs) -> T:
+        result: T = getattr(self.blocking, method.__name__)(*arguments, **named)
         return result
 
     return call
 
 
-def opening(
-    method: Callable[Concatenate[Any, _P], _T], wrap: Callable[[_T], _Opened]
-) -> Callable[Concatenate[Wrapper[Any], _P], Opening[_Opened]]:
+def opening[**P, T, Opened: _AsyncClosable](
+    method: Callable[Concatenate[Any, P], T], wrap: Callable[[T], Opened]
+) -> Callable[Concatenate[Wrapper[Any], P], Opening[Opened]]:
     """Make a method that awaits the blocking ``method`` and passes its result to ``wrap``. It
     returns an :class:`Opening`, which also works in ``async with``."""
     wait = awaitable(method)
 
     @functools.wraps(method)
-    async def opened(self: Wrapper[Any], /, *given: _P.args, **named: _P.kwargs) -> _Opened:
+    async def opened(self: Wrapper[Any], /, *given: P.args, **named: P.kwargs) -> Opened:
         return wrap(await wait(self, *given, **named))
 
     @functools.wraps(method)
-    def call(self: Wrapper[Any], /, *given: _P.args, **named: _P.kwargs) -> Opening[_Opened]:
+    def call(self: Wrapper[Any], /, *given: P.args, **named: P.kwargs) -> Opening[Opened]:
         return Opening(opened(self, *given, **named))
 
     return call
 
 
-def listing(
-    method: Callable[Concatenate[Any, _P], Iterator[_T]],
-) -> Callable[Concatenate[Wrapper[Any], _P], AsyncIterator[_T]]:
+def listing[**P, T](
+    method: Callable[Concatenate[Any, P], Iterator[T]],
+) -> Callable[Concatenate[Wrapper[Any], P], AsyncIterator[T]]:
     """Make an asynchronous generator of a method that lists in pages."""
 
     @functools.wraps(method)
     async def call(
-        self: Wrapper[Any], /, *arguments: _P.args, **named: _P.kwargs
-    ) -> AsyncIterator[_T]:
+        self: Wrapper[Any], /, *arguments: P.args, **named: P.kwargs
+    ) -> AsyncIterator[T]:
         items = getattr(self.blocking, method.__name__)(*arguments, **named)
         while True:
             async with in_lane(

@@ -12,7 +12,7 @@ import contextvars
 import threading
 from collections.abc import AsyncIterator, Callable, Generator, Hashable
 from contextlib import asynccontextmanager, suppress
-from typing import TYPE_CHECKING, Final, Generic, Self, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Final, Self, TypeAlias, TypeVar
 
 from tracker_raft.errors import Busy
 from tracker_raft.support.system import forks
@@ -21,8 +21,8 @@ from tracker_raft.support.system.cancel import Cancel, interrupted_by
 if TYPE_CHECKING:
     from asyncio import Semaphore
 
-_T = TypeVar("_T")
-Polls: TypeAlias = Generator[float, None, _T]
+T = TypeVar("T")
+Polls: TypeAlias = Generator[float, None, T]
 """A wait that asks again and again. It yields each pause in seconds, and returns its result."""
 
 LANE_CALLS_MAX: Final = 32
@@ -60,18 +60,18 @@ async def in_lane(name: Hashable, limit_s: float | None = None) -> AsyncIterator
             del _lanes[loop, name]
 
 
-class _Work(Generic[_T]):
+class _Work[T]:
     """One blocking call in its thread. Afterwards it has a ``result`` or an ``error``."""
 
-    result: _T
+    result: T
 
-    def __init__(self, call: Callable[[], _T], *, is_stoppable: bool = True) -> None:
+    def __init__(self, call: Callable[[], T], *, is_stoppable: bool = True) -> None:
         self._call = call
         self._cancel = Cancel() if is_stoppable else None
         self.has_result = False
         self.error: BaseException | None = None
 
-    async def run(self) -> _T:
+    async def run(self) -> T:
         """Run the call in a new thread, and return or raise as it does. A cancelled task also waits
         for the end of the call."""
         import asyncio
@@ -120,7 +120,7 @@ class _Work(Generic[_T]):
             self._cancel.set()
 
 
-async def awaited(call: Callable[[], _T]) -> _T:
+async def awaited[T](call: Callable[[], T]) -> T:
     """Run ``call`` in a thread, with the context variables of the caller, and return its result.
 
     Cancelling the task interrupts the call, waits for its end and raises ``CancelledError``. If the
@@ -139,7 +139,7 @@ async def awaited(call: Callable[[], _T]) -> _T:
         raise
 
 
-async def completed(call: Callable[[], _T]) -> _T:
+async def completed[T](call: Callable[[], T]) -> T:
     """Run ``call`` as :func:`awaited` does, but never interrupt it. This suits a ``close``."""
     import asyncio
 
@@ -157,14 +157,14 @@ async def completed(call: Callable[[], _T]) -> _T:
     return work.result
 
 
-def run_polls(polls: Polls[_T], pause: Callable[[float], object]) -> _T:
+def run_polls[T](polls: Polls[T], pause: Callable[[float], object]) -> T:
     """Run a wait in this thread, and return its result."""
     while not isinstance(step := _advance(polls), tuple):
         pause(step)
     return step[0]
 
 
-async def polled(polls: Polls[_T], lane: Callable[[], Hashable]) -> _T:
+async def polled[T](polls: Polls[T], lane: Callable[[], Hashable]) -> T:
     """Run a wait, and return its result. It has no thread and no place in its lane while it
     pauses, so any number of waits make progress."""
     import asyncio
@@ -177,7 +177,7 @@ async def polled(polls: Polls[_T], lane: Callable[[], Hashable]) -> _T:
         await asyncio.sleep(step)
 
 
-def _advance(polls: Polls[_T]) -> float | tuple[_T]:
+def _advance[T](polls: Polls[T]) -> float | tuple[T]:
     try:
         return next(polls)
     except StopIteration as end:

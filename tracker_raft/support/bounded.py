@@ -5,13 +5,8 @@ A cache is a dict, whose order is the age of its entries. The caller holds any l
 
 from __future__ import annotations
 
-from typing import TypeVar
 
-K = TypeVar("K")
-V = TypeVar("V")
-
-
-def put_newest(cache: dict[K, V], key: K, value: V, limit: int) -> V:
+def put_newest[K, V](cache: dict[K, V], key: K, value: V, limit: int) -> V:
     """Store ``value`` as the newest entry, also if ``key`` had an older one, and return it."""
     cache.pop(key, None)
     cache[key] = value
@@ -19,7 +14,7 @@ def put_newest(cache: dict[K, V], key: K, value: V, limit: int) -> V:
     return value
 
 
-def drop_oldest(cache: dict[K, V], limit: int) -> None:
+def drop_oldest[K, V](cache: dict[K, V], limit: int) -> None:
     """Remove the oldest entries until at most ``limit`` remain."""
     while len(cache) > limit:
         del cache[next(iter(cache))]

@@ -12,13 +12,12 @@ import weakref
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 from types import TracebackType
-from typing import Any, NoReturn, ParamSpec, TypeVar
+from typing import Any, NoReturn, TypeVar
 
 from tracker_raft.support.deprecated import caller
 
-_P = ParamSpec("_P")
-_T = TypeVar("_T")
-_Function = TypeVar("_Function", bound=Callable[..., Any])
+T = TypeVar("T")
+Function = TypeVar("Function", bound=Callable[..., Any])
 
 
 class Reminder:
@@ -48,15 +47,15 @@ def _warn(text: str, file: str, line: int, module: str) -> None:
     warnings.warn_explicit(text, RuntimeWarning, file, line, module)
 
 
-class Block(AbstractContextManager[_T]):
+class Block(AbstractContextManager[T]):
     """A context manager that does its work only in a ``with`` statement, or as a decorator."""
 
     def __init__(self, inner: Any, reminder: Reminder) -> None:
         self._inner, self._reminder = inner, reminder
 
-    def __enter__(self) -> _T:
+    def __enter__(self) -> T:
         self._reminder.cancel()
-        entered: _T = self._inner.__enter__()
+        entered: T = self._inner.__enter__()
         return entered
 
     def __exit__(
@@ -68,9 +67,9 @@ class Block(AbstractContextManager[_T]):
         is_handled: bool | None = self._inner.__exit__(kind, error, trace)
         return is_handled
 
-    def __call__(self, function: _Function) -> _Function:
+    def __call__(self, function: Function) -> Function:
         self._reminder.cancel()
-        decorated: _Function = self._inner(function)
+        decorated: Function = self._inner(function)
         return decorated
 
     def __getattr__(self, name: str) -> NoReturn:
@@ -78,13 +77,13 @@ class Block(AbstractContextManager[_T]):
         raise AttributeError(f"a context manager has no attribute {name!r}{advice}")
 
 
-def must_enter(function: Callable[_P, Iterator[_T]]) -> Callable[_P, Block[_T]]:
+def must_enter[**P, T](function: Callable[P, Iterator[T]]) -> Callable[P, Block[T]]:
     """Decorate a generator function as :func:`contextlib.contextmanager` does, and warn if its
     result is never entered."""
     make = contextmanager(function)
 
     @functools.wraps(function)
-    def call(*arguments: _P.args, **named: _P.kwargs) -> Block[_T]:
+    def call(*arguments: P.args, **named: P.kwargs) -> Block[T]:
         return Block(make(*arguments, **named), until_entered(function.__name__))
 
     return call

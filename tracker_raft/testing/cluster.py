@@ -291,7 +291,7 @@ class ChaosCluster(Cluster):
                 return False
             last_index = max(report.get("commit") or 0 for report in reports)
             start_empty(self._group, self._directory.path, last_index, time.monotonic() + START_S)
-        except (P2PError, OSError):
+        except P2PError, OSError:
             return False
         return True
 

@@ -172,7 +172,7 @@ def _settings(node: pytest.Item) -> dict[str, Any]:
 
 
 @pytest.hookimpl(hookwrapper=True)
-def pytest_runtest_setup(item: pytest.Item) -> Generator[None, Any, None]:
+def pytest_runtest_setup(item: pytest.Item) -> Generator[None, Any]:
     _default_of[item.config].begin_test(getattr(item, "fixturenames", ()))
     yield
 
@@ -180,7 +180,7 @@ def pytest_runtest_setup(item: pytest.Item) -> Generator[None, Any, None]:
 @pytest.hookimpl(hookwrapper=True)
 def pytest_fixture_setup(
     fixturedef: pytest.FixtureDef[Any], request: pytest.FixtureRequest
-) -> Generator[None, Any, None]:
+) -> Generator[None, Any]:
     if fixturedef.scope == "function":
         yield
         return
@@ -191,7 +191,7 @@ def pytest_fixture_setup(
 
 
 @pytest.hookimpl(hookwrapper=True)
-def pytest_runtest_teardown(item: pytest.Item) -> Generator[None, Any, None]:
+def pytest_runtest_teardown(item: pytest.Item) -> Generator[None, Any]:
     default = _default_of[item.config]
     default.begin_teardown()
     try:
@@ -207,7 +207,7 @@ _log_of = WeakKeyDictionary[object, dict[str, int]]()
 
 
 @pytest.hookimpl(hookwrapper=True)
-def pytest_runtest_call(item: pytest.Item) -> Generator[None, Any, None]:
+def pytest_runtest_call(item: pytest.Item) -> Generator[None, Any]:
     """Remember how long the logs are: the report shows what was logged during this test."""
     _log_of[item] = {
         str(path): path.stat().st_size
@@ -221,7 +221,7 @@ def pytest_runtest_call(item: pytest.Item) -> Generator[None, Any, None]:
 @pytest.hookimpl(hookwrapper=True)
 def pytest_runtest_makereport(
     item: pytest.Item, call: pytest.CallInfo[None]
-) -> Generator[None, Any, None]:
+) -> Generator[None, Any]:
     """Attach the seed, and status and logs of every cluster that a failed test has used."""
     outcome = yield
     if outcome.excinfo is None and (report := outcome.get_result()).failed:

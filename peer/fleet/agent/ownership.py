@@ -213,7 +213,7 @@ def _require_free(place: Path) -> None:
     killed agent counts as free."""
     try:
         connect(place).close()
-    except (FileNotFoundError, ConnectionRefusedError):
+    except FileNotFoundError, ConnectionRefusedError:
         return
     raise LocalError(
         f"another agent of this user answers at {place}; nothing was started. Stop it with "

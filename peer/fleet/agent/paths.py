@@ -24,7 +24,7 @@ from collections import deque
 from collections.abc import Callable, Collection, Iterable
 from contextlib import suppress
 from pathlib import Path
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from peer.content.manifest import parents_of
 from peer.files.destination import explained
@@ -46,8 +46,6 @@ from tracker_raft.errors import (
 )
 from tracker_raft.protocol.commands import FileRecord
 
-T = TypeVar("T")
-
 LOOK_S: Final = 2.0
 """:meth:`PlacedPaths.tend` runs at this interval while paths may have changed
 (:mod:`peer.fleet.agent.tending`)."""
@@ -63,7 +61,7 @@ ASK_S: Final = 2.0
 _log = logging.getLogger(__name__)
 
 
-class _Round(Generic[T]):
+class _Round[T]:
     """Cycles through ``items()``, and checks a few of them in each call."""
 
     def __init__(self, items: Callable[[], Iterable[T]], look: Callable[[T], int]) -> None:
@@ -495,7 +493,7 @@ class PlacedPaths:
             try:
                 if self._ask is not None:
                     self._ask(reference)
-            except (Unavailable, OutcomeUnknown):
+            except Unavailable, OutcomeUnknown:
                 return
             except P2PError:
                 continue  # the refusal has ended the binding

@@ -138,7 +138,7 @@ def _unit(pid: int) -> Unit | None:
         process = psutil.Process(pid)
         cgroups = Path(f"/proc/{pid}/cgroup").read_text(errors="replace")
         return unit_of(pid, process.environ(), cgroups, psutil.Process(process.ppid()).name())
-    except (psutil.Error, OSError):
+    except psutil.Error, OSError:
         return None
 
 

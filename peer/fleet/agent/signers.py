@@ -62,7 +62,7 @@ class SignersLabel:
             value = "cluster" if is_wide else "own" if self._look() else FIRST_ONLY
         except FileNotFoundError:
             value = FIRST_ONLY
-        except (OSError, UnicodeDecodeError, P2PError):  # that is reported with each name
+        except OSError, UnicodeDecodeError, P2PError:  # that is reported with each name
             value = ""
         with self._lock:
             if value != self._value:

@@ -57,7 +57,7 @@ def open_through(
     except (NoHashes, AgentSilent) as error:
         _log.warning("reading without the agent: %s", error)
         return buffered(direct(time.monotonic() - began_s))
-    except (AgentFailed, OSError):
+    except AgentFailed, OSError:
         pass  # not yet
     else:
         return VersionFile(stored)

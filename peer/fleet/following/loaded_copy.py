@@ -89,7 +89,7 @@ class LoadedCopy:
     def _retry(self, _now_s: float) -> float | None:
         try:
             self._attempt()
-        except (OSError, P2PError):
+        except OSError, P2PError:
             self._pause_s = min(2 * self._pause_s, RETRY_MAX_S)
             return self._pause_s
         return None

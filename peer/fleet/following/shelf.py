@@ -138,7 +138,7 @@ class Shelf:
                 self._fetcher.path(replace(request, holds=True))
                 request.options.confirm()
                 return self.stored(record)
-            except (LocalError, Unavailable, NotFound):  # no agent runs, or it has no room
+            except LocalError, Unavailable, NotFound:  # no agent runs, or it has no room
                 if request.cancelled():
                     raise
         return self._into_slot(request, record.content)

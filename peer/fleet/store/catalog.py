@@ -171,7 +171,7 @@ class Catalog:
         for entry in (stored, self._layout.incoming(content), stored):
             try:
                 described = self._inventory.describe(entry, self._placed)
-            except (FileNotFoundError, NotADirectoryError):
+            except FileNotFoundError, NotADirectoryError:
                 continue
             files = self._inventory.files(entry)
             if entry is stored and not self._inventory.refuses(files):

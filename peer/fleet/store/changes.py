@@ -169,7 +169,7 @@ class Changes:
         """Return whether ``source`` is still at its path, and no other file has replaced it."""
         try:
             source.check(self._disk.stat(source.path))
-        except (FileNotFoundError, LocalError):
+        except FileNotFoundError, LocalError:
             return False
         return True
 

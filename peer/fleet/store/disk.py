@@ -79,7 +79,7 @@ class Disk:
         """Return whether ``place`` exists. Raises :class:`OSError` if the disk cannot tell."""
         try:
             self.stat(place, follow=follow)
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return False
         return True
 

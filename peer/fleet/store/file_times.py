@@ -64,7 +64,7 @@ def date_after(replacements: Iterable[tuple[str, str]], disk: Disk) -> bool:
     for old_path, new_path in replacements:
         try:
             old, new = disk.stat(old_path), disk.stat(new_path)
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             continue
         if not stat.S_ISREG(new.st_mode) or not is_marked(new.st_mtime_ns):
             continue  # a new mark would hide a write

@@ -159,7 +159,7 @@ class Inventory:
         """The status of a regular file of this size, if there is one."""
         try:
             found = self._layout.disk.stat(path)
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return None
         return found if found.st_size == size and stat.S_ISREG(found.st_mode) else None
 

@@ -368,7 +368,7 @@ class StoreLayout:
     def _ids(self, directory: Path) -> set[bytes]:
         try:
             names = self.disk.names(directory)
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return set()
         return {bytes.fromhex(name) for name in names if _ID.fullmatch(name)}
 

@@ -6,15 +6,11 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from functools import wraps
 from pathlib import Path
-from typing import ParamSpec, TypeVar
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 _calls: dict[object, tuple[str, Sequence[object]]] = {}
 
 
-def watched(method: Callable[P, T]) -> Callable[P, T]:
+def watched[**P, T](method: Callable[P, T]) -> Callable[P, T]:
     """Decorate ``method`` so that :func:`calls_under_way` lists its running calls. The method must
     do a bounded amount of work."""
     name = method.__name__

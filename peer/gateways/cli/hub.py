@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 
@@ -17,10 +17,8 @@ from tracker_raft.origins.protocol.placed_repos import from_browser
 from tracker_raft.support.output.printing import echo
 from tracker_raft.support.system.streams import as_text
 
-_Function = TypeVar("_Function", bound=Callable[..., Any])
 
-
-def mirror_options(function: _Function) -> _Function:
+def mirror_options[Function: Callable[..., Any]](function: Function) -> Function:
     """Add the options ``--hf`` and ``--hf-names`` to a command. :func:`mirror_meant` reads their
     values."""
     function = click.option(

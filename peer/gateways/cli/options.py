@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 
@@ -14,8 +14,6 @@ from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.commands import check_name
 from tracker_raft.support.system.streams import as_text
-
-_Function = TypeVar("_Function", bound=Callable[..., Any])
 
 
 def gateway_address(
@@ -42,7 +40,7 @@ def opened_names(
         raise click.BadParameter(str(error)) from None
 
 
-def s3_options(function: _Function) -> _Function:
+def s3_options[Function: Callable[..., Any]](function: Function) -> Function:
     """Add the options ``--s3`` and ``--s3-names`` to a command. :func:`s3_meant` reads their
     values."""
     function = click.option(
@@ -83,7 +81,7 @@ def _shared_prefixes(
         raise click.BadParameter(f"{error.message}. An example is ghcr.io/team/") from None
 
 
-def oci_options(function: _Function) -> _Function:
+def oci_options[Function: Callable[..., Any]](function: Function) -> Function:
     """Add the options ``--oci``, ``--oci-share`` and ``--oci-from`` to a command. :func:`oci_meant`
     reads their values."""
     function = click.option(

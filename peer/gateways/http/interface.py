@@ -230,7 +230,7 @@ class Interface:
         done: Future[T],
         progress: Callable[[], dict[str, Any]],
         last: Callable[[T], dict[str, Any]],
-    ) -> AsyncGenerator[bytes, None]:
+    ) -> AsyncGenerator[bytes]:
         ended, loop = asyncio.Event(), asyncio.get_running_loop()
 
         def wake(_: object) -> None:

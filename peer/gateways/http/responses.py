@@ -175,7 +175,7 @@ class Responder:
     def _start(self, work: Callable[[], T]) -> asyncio.Future[T]:
         return asyncio.wrap_future(self._pool.submit(work))
 
-    async def _parts(self, body: _Body) -> AsyncGenerator[Part, None]:
+    async def _parts(self, body: _Body) -> AsyncGenerator[Part]:
         """Yield the parts of ``body``. Each part is read and hashed while the previous one is
         sent."""
         coming = [] if body.is_read else [self._start(body.read)]

@@ -73,7 +73,7 @@ def _outcome(workers: Workers, body: bytes) -> Response:
 
 async def _orders(
     workers: Workers, reference: str, about: Mapping[str, str]
-) -> AsyncGenerator[bytes, None]:
+) -> AsyncGenerator[bytes]:
     woken, loop, sent = asyncio.Event(), asyncio.get_running_loop(), None
 
     def wake() -> None:

@@ -145,7 +145,7 @@ class OwnNames:
             )
         try:
             return self._peer.resolve(reference, deadline_s=TRACKERS_S)
-        except (NotFound, BadRequest):
+        except NotFound, BadRequest:
             return None
         except Refused:
             raise

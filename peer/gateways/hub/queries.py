@@ -76,7 +76,7 @@ def query_of(request: Request) -> Query:
             fields = parse_qs(text, keep_blank_values=True, strict_parsing=True, errors="strict")
         query = Query(request.query, fields)
         query.encoded()  # JSON can have text that UTF-8 cannot
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         expected = '{"paths": [TEXT...], "expand": BOOLEAN}' if kind == JSON else "a form"
         raise HubRefusal(f"the body is not {expected}; check its Content-Type", 400) from None
     if not query.beyond():

@@ -247,7 +247,7 @@ class FileFetch(StoreJob[None]):
         if together is not None:
             try:
                 read = self._together(*together, place)
-            except (Cancelled, OriginRefused):
+            except Cancelled, OriginRefused:
                 raise
             except P2PError as error:
                 _log.warning("%s is read without the swarm: %s", self.title, error)

@@ -184,5 +184,5 @@ def as_etag_conditions(headers: Mapping[str, str], tag: str, modified_s: int) ->
 def _time_s(date: str | None, default: int) -> int:
     try:
         return mktime_tz(parts) if (parts := parsedate_tz(date)) else default
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return default

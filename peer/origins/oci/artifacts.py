@@ -83,7 +83,7 @@ def _file_of(layer: Descriptor) -> OriginFile:
 def _is_executable(layer: Descriptor) -> bool:
     try:
         return bool(json.loads(layer.annotations[_METADATA])["mode"] & 0o100)
-    except (KeyError, TypeError, ValueError, RecursionError):
+    except KeyError, TypeError, ValueError, RecursionError:
         return False
 
 

@@ -64,6 +64,6 @@ def token_in(reply: bytes, realm: str) -> tuple[str, float]:
         if _TOKEN.fullmatch(token):
             life_s = life_s if isinstance(life_s, int) else LIFE_MIN_S
             return token, min(max(life_s, LIFE_MIN_S), LIFE_MAX_S)
-    except (AttributeError, KeyError, TypeError, ValueError, RecursionError):
+    except AttributeError, KeyError, TypeError, ValueError, RecursionError:
         pass
     raise OriginError(f"{realm} answers without a token. Check the realm of the registry")

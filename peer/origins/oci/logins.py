@@ -41,11 +41,11 @@ def own_login(repository: Repository) -> str:
                 {"auths": found} if path.endswith(_LEGACY) else found, repository
             ):
                 return login
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             continue
         except OSError as error:
             _log.warning("the logins in %s are not used: %s", path, error.strerror)
-        except (AttributeError, TypeError, ValueError):  # the error may quote the file
+        except AttributeError, TypeError, ValueError:  # the error may quote the file
             _log.warning("the logins in %s are not used: the file is malformed", path)
     return own_credentials(f"https://{repository.server}/").get("Authorization", "")
 

@@ -107,7 +107,7 @@ class Manifest:
     def _fields(self) -> dict[str, Any]:
         try:
             fields = json.loads(self.body)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             fields = None
         if not isinstance(fields, dict) or fields.get("schemaVersion") != 2:
             raise self._malformed("it is not JSON with schemaVersion 2")
@@ -118,7 +118,7 @@ class Manifest:
     def _descriptors(self, rows: Any) -> list[Descriptor]:
         try:
             return [_descriptor(row) for row in rows or ()]
-        except (AttributeError, KeyError, TypeError, ValueError):
+        except AttributeError, KeyError, TypeError, ValueError:
             raise self._malformed("a descriptor is malformed, or has no SHA-256") from None
 
     def _malformed(self, how: str) -> BadManifest:

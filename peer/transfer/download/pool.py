@@ -201,7 +201,7 @@ class PeerPool:
                 self._identify(connection, target)
             is_identified = connection.principal is not None and not connection.was_invited
             connection.greet(target.own, opening(connection) if is_identified else b"")
-        except (NotDialled, AddressInUse):
+        except NotDialled, AddressInUse:
             raise  # another download may judge the address differently
         except P2PError as error:
             if isinstance(error, Answered):
@@ -274,7 +274,7 @@ class PeerPool:
             try:
                 with LATE_IMPORT:
                     from peer.transfer.swarm.absences import Absences
-            except (OSError, ImportError):  # the dial too has failed for lack of descriptors
+            except OSError, ImportError:  # the dial too has failed for lack of descriptors
                 return
         with self._lock:
             if self._absences is None:

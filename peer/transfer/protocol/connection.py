@@ -201,7 +201,7 @@ class PeerConnection:
     def send(self, data: bytes) -> None:
         try:
             self._channel.send(data)
-        except (BlockingIOError, TimeoutError):
+        except BlockingIOError, TimeoutError:
             raise Lost(f"accepted no data for {self._timeout_s:g} s") from None
         except OSError as error:
             raise _broken(error) from error

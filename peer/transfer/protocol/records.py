@@ -32,7 +32,7 @@ def read(secure: ssl.SSLSocket, view: memoryview) -> int | None:
     sizes = map(_inner(secure).read, repeat(RECORD_BYTES), _rests(view, ends))
     try:
         ends.extend(accumulate(takewhile(bool, sizes)))
-    except (ssl.SSLWantReadError, ssl.SSLWantWriteError):
+    except ssl.SSLWantReadError, ssl.SSLWantWriteError:
         return ends[-1] or None
     except ssl.SSLEOFError:
         pass  # closed without notice; every message states its length

@@ -25,7 +25,6 @@ from __future__ import annotations
 import random
 from collections.abc import Collection, Iterator
 from dataclasses import field
-from typing import Generic, TypeVar
 
 from peer.limits import DEFAULT_TUNING, Tuning
 from peer.transfer.swarm import reach
@@ -48,11 +47,9 @@ EXCHANGED_PEERS_MAX = 256
 """The number of known peers from which on only the trackers can add more, and other peers
 cannot."""
 
-Connection = TypeVar("Connection")
-
 
 @dataclass(slots=True)
-class KnownPeer(Generic[Connection]):
+class KnownPeer[Connection]:
     """A peer that a download knows of, with its connections and its history of failures."""
 
     record: PeerRecord
@@ -94,7 +91,7 @@ class KnownPeer(Generic[Connection]):
         return self.failures > 0 and not self.answered
 
 
-class KnownPeers(Generic[Connection]):
+class KnownPeers[Connection]:
     """All peers of one download, by name."""
 
     def __init__(

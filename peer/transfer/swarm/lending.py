@@ -29,7 +29,6 @@ from collections import Counter
 from collections.abc import Hashable, Iterable
 from dataclasses import field
 from enum import Enum, auto
-from typing import Generic, TypeVar
 
 from peer.transfer.swarm.budget import Budget
 from peer.transfer.swarm.widening import PEER_CONNECTIONS_MAX
@@ -42,8 +41,6 @@ IDLE_S = 100.0
 DIALS_MAX = 256
 TURN_S = 2.0
 
-Connection = TypeVar("Connection")
-
 
 class LoanState(Enum):
     WAITING = auto()
@@ -53,7 +50,7 @@ class LoanState(Enum):
 
 
 @dataclass(slots=True, eq=False)
-class Loan(Generic[Connection]):
+class Loan[Connection]:
     """The wish of the download ``borrower`` for one connection to ``target``."""
 
     borrower: Hashable
@@ -89,7 +86,7 @@ class Loan(Generic[Connection]):
 
 
 @dataclass(slots=True)
-class Orders(Generic[Connection]):
+class Orders[Connection]:
     """What the pool must do after :meth:`Lender.decide`."""
 
     wake: list[Loan[Connection]] = field(default_factory=list)
@@ -97,7 +94,7 @@ class Orders(Generic[Connection]):
     close: list[Connection] = field(default_factory=list)
 
 
-class Lender(Generic[Connection]):
+class Lender[Connection]:
     """The loans and idle connections of one peer. Call :meth:`decide` after each change, and from
     time to time while a loan waits."""
 

@@ -17,7 +17,7 @@ import threading
 import weakref
 from bisect import bisect_left
 from collections.abc import Callable, Hashable, Sequence
-from typing import Final, Generic, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from peer.content.comparing import difference
 from peer.content.difference import Changes, read_changes
@@ -28,9 +28,6 @@ from peer.files.shared_files import Content
 from peer.transfer.protocol.messages import proof, secret_of
 from tracker_raft.config import MIB
 from tracker_raft.support.bounded import put_newest
-
-K = TypeVar("K")
-V = TypeVar("V")
 
 WHOLE_BYTES_MAX: Final = 16 * MIB
 STEPS_BYTES_MAX: Final = 8 * MIB
@@ -203,7 +200,7 @@ class _Rebuilt:
         return len(changes) + copied // COPIED_PER_WORK
 
 
-class _Table(Generic[K, V]):
+class _Table[K, V]:
     """A cache that drops its oldest entries beyond ``bytes_max``, but never the newest one."""
 
     def __init__(self, bytes_max: int) -> None:

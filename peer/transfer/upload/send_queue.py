@@ -26,7 +26,7 @@ from __future__ import annotations
 import math
 from collections import Counter
 from collections.abc import Collection
-from typing import Generic, NamedTuple, TypeVar
+from typing import NamedTuple
 
 from peer.limits import DEFAULT_TUNING, Tuning
 from peer.transfer.upload.own_zone import OwnZone
@@ -36,8 +36,6 @@ EXTRA_RUNS_MAX = 4
 FORGET_S = 10.0
 """The idle time after which the seeder measures its uplink anew, because the next receivers may
 differ."""
-
-Holder = TypeVar("Holder")
 
 
 class _Request(NamedTuple):
@@ -58,7 +56,7 @@ class _Clocks(NamedTuple):
     share_s: float
 
 
-class SendQueue(Generic[Holder]):
+class SendQueue[Holder]:
     """The queue in which a seeder's connections wait to send. A ``Holder`` stands for a
     connection."""
 

@@ -120,7 +120,7 @@ def decode(text: str) -> ShareRecord | None:
         points = fields.pop("mounts", ())  # 0.10.0 has recorded nothing else of a disk
         disks = (*(Disk(*one) for one in fields.get("disks", ())), *(Disk(x, x) for x in points))
         found = ShareRecord(**{**fields, "terms": Terms(**fields["terms"]), "disks": disks})
-    except (ValueError, TypeError, KeyError, AttributeError, RecursionError):
+    except ValueError, TypeError, KeyError, AttributeError, RecursionError:
         return None
     terms = found.terms
     lists = terms.include, terms.exclude, found.outputs, found.sent, *found.disks

@@ -315,7 +315,7 @@ class Tree:
         folder.names.discard(name)
         try:
             entry = _Named(folder.directory.place, name)
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             pass
         except OSError as error:
             folder.names.add(name)

@@ -304,7 +304,7 @@ class Watcher:
         """Run ``step``, and return the time until the next look."""
         try:
             return step()
-        except (NameLost, Forbidden):
+        except NameLost, Forbidden:
             raise
         except P2PError as error:
             self._warn(f"the changes of {self._top} are not published yet: {error}", error)
@@ -482,7 +482,7 @@ class Watcher:
         self._recorder.retry()
         try:
             self._own.check(ASK_S)
-        except (NameLost, Forbidden):
+        except NameLost, Forbidden:
             raise
         except P2PError as error:  # no change waits for the trackers
             _log.debug("cannot look %s up: %s", self._name, error)

@@ -27,7 +27,7 @@ def serving(installed):
     installed.paste("Serve a model")
     try:
         [installed.text] = set(installed.answers().values())
-    except (AssertionError, ValueError):  # The servers have no model yet, or different ones.
+    except AssertionError, ValueError:  # The servers have no model yet, or different ones.
         installed.text = released(installed)
     return installed
 

@@ -111,7 +111,7 @@ class _Connection(Client):
             push.began_s = push.fleet.now_s()
         try:
             return super().call(operation, **options)
-        except (NoTracker, OutcomeUnknown):
+        except NoTracker, OutcomeUnknown:
             if failure is None:
                 raise
             self.is_off = True

@@ -90,7 +90,7 @@ class BackupDirectory:
                 with path.open("rb") as file:
                     head, _ = BackupHead.read(file.read(HEAD_BYTES_MAX))
                 made_s = head.made_s
-            except (OSError, Damaged, Unsupported, ValueError):
+            except OSError, Damaged, Unsupported, ValueError:
                 continue
             lineage = lineages.get(head.authority, frozenset())
             found.append(

@@ -6,7 +6,6 @@ import socket
 import time
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from typing import TypeVar
 
 from tracker_raft.admin.doctor.cluster_checks import ClusterFacts
 from tracker_raft.client import TrackerClient
@@ -15,9 +14,6 @@ from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.cluster.status import ASK_TIMEOUT_S, NodeReport
 from tracker_raft.config import Address
 from tracker_raft.errors import P2PError
-
-_Argument = TypeVar("_Argument")
-_Result = TypeVar("_Result")
 
 
 def cluster_facts(
@@ -57,9 +53,9 @@ def clocks_at(client: TrackerClient, addresses: Sequence[Address]) -> dict[str, 
     return {clock.node: clock.ahead_s for clocks in found for clock in clocks.values()}
 
 
-def _together(
-    function: Callable[[_Argument], _Result], items: Sequence[_Argument]
-) -> list[_Result]:
+def _together[Argument, Result](
+    function: Callable[[Argument], Result], items: Sequence[Argument]
+) -> list[Result]:
     with ThreadPoolExecutor(max(1, len(items))) as pool:
         return list(pool.map(function, items))
 

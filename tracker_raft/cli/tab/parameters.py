@@ -51,7 +51,7 @@ def _offers(source: _Source, ctx: click.Context, incomplete: str) -> list[Comple
     try:
         with ctx.scope(cleanup=False):  # the options that select a cluster are read from it
             found = source(ctx, typed)
-    except (P2PError, OSError, click.ClickException):
+    except P2PError, OSError, click.ClickException:
         return []
     return [
         CompletionItem(one, UNQUOTED if needs_quotes(one) else "plain")

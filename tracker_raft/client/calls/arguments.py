@@ -49,7 +49,7 @@ def address_of(tracker: str | Address) -> Address:
 def milliseconds(what: str, seconds: Duration) -> int:
     try:
         return round(in_seconds(seconds) * 1000)
-    except (ValueError, OverflowError):  # NaN, infinity
+    except ValueError, OverflowError:  # NaN, infinity
         raise BadRequest(f"{what} is {seconds}, expected a number of seconds") from None
 
 

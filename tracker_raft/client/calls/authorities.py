@@ -83,7 +83,7 @@ class AuthorityCalls:
             try:
                 body = self._requester.ask(address, commands.Status(), self._deadline(ASK_S)).body
                 found = body["authorities"]
-            except (P2PError, KeyError):
+            except P2PError, KeyError:
                 continue
             if found["id"] != wanted or (mode != RotateMode.BEGIN and found["earlier"]):
                 return False

@@ -3,17 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from typing import Any, TypeVar
+from typing import Any
 
 from tracker_raft.client.decoding import Kind, decoder, read_key, read_reply
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.commands import Operation, check_name
 
-T = TypeVar("T")
 
-
-def pages(
+def pages[T](
     call: Callable[[Operation], Reply],
     make: Callable[..., Operation],
     what: str,

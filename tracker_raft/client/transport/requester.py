@@ -608,7 +608,7 @@ class Requester:
         and otherwise empty text. Without trackers, an expiry is only part of the outage."""
         try:
             is_renewed = self.renew(call.deadline)
-        except (Unavailable, OutcomeUnknown):
+        except Unavailable, OutcomeUnknown:
             return "did not answer a request to renew this client's certificate"
         call.renewals += 1
         call.was_not_renewed = not is_renewed

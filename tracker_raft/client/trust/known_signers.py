@@ -143,7 +143,7 @@ class KnownLists:
         _, vouchers, packed = line.rsplit(" ", 2)
         try:
             listed = PublisherList.parse(namespace, b64decode(packed, validate=True))
-        except (ValueError, BadRequest):
+        except ValueError, BadRequest:
             raise Damaged(
                 f"{self._file.path}, the line of {namespace!r} is damaged; nothing was done. "
                 f"Remove it, and give the owner's key to --signed-by"

@@ -139,7 +139,7 @@ class CertificateRenewal:
                 limit = deadline.within(RENEW_S)
                 renew_by_key(self._own, trackers, limit, self._config, self._clock)
                 redate(self._own, trackers, limit)
-        except (Unavailable, OutcomeUnknown):
+        except Unavailable, OutcomeUnknown:
             raise
         except (P2PError, OSError) as error:
             log.info("the certificate is refused, and was not renewed: %s", error)

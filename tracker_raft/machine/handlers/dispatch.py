@@ -8,7 +8,7 @@ the namespaces of the declared names. A read's handler hides the names of closed
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from typing import TYPE_CHECKING, Any, Final, TypeVar, get_type_hints
+from typing import TYPE_CHECKING, Any, Final, get_type_hints
 
 from tracker_raft.protocol.commands import Actor
 from tracker_raft.protocol.operation import Kind, Operation, Reply
@@ -40,11 +40,10 @@ class Call:
 
 
 Handler = Callable[[Any, "Tables", Call], Reply]
-H = TypeVar("H", bound=Handler)
 HANDLERS: Final[dict[type[Operation], Handler]] = {}
 
 
-def handler(function: H) -> H:
+def handler[H: Handler](function: H) -> H:
     """Register ``function`` for the operation that its parameter ``op`` is annotated with."""
     # The module of ``Tables`` imports the handlers, so they import it only for type checking.
     cls: type[Operation] = get_type_hints(function, localns={"Tables": object})["op"]

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sized
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from sortedcontainers import SortedDict
 
@@ -11,10 +11,8 @@ from tracker_raft.machine.snapshot import row_checks
 from tracker_raft.machine.snapshot.digest import Digest
 from tracker_raft.machine.snapshot.table import Row, Table
 
-V = TypeVar("V", int, str, bytes)
 
-
-class KeyedRows(Generic[V]):
+class KeyedRows[V: (int, str, bytes)]:
     """A small replicated table from a tuple key to one value. A row is the fields of a key, then
     its value. A restored cluster begins without rows."""
 

@@ -3,15 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from tracker_raft.errors import Damaged
 from tracker_raft.machine.snapshot import blocks as snapshot_format
 
-Machine = TypeVar("Machine")
 
-
-class SnapshotLoader(Generic[Machine]):
+class SnapshotLoader[Machine]:
     """Builds a state machine from the chunks of a snapshot. It must be discarded after an error."""
 
     def __init__(self, machine: Machine, load: Callable[[str, Any], None]) -> None:

@@ -9,9 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping
 from itertools import chain, islice
-from typing import Final, TypeVar
-
-T = TypeVar("T")
+from typing import Final
 
 FIRST_PART: Final = 4
 """One in this many of the fetching peers on a page are the earliest of their zone."""
@@ -74,6 +72,6 @@ class Zones:
         return [*islice(peers, first), *islice(peers, start, start + limit - first)]
 
 
-def rotated(items: Collection[T], skip: int) -> Iterator[T]:
+def rotated[T](items: Collection[T], skip: int) -> Iterator[T]:
     start = skip % len(items) if items else 0
     return chain(islice(items, start, None), islice(items, start))

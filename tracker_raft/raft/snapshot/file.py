@@ -146,7 +146,7 @@ def cluster_of(storage: Storage) -> str:
     try:
         (length,) = _LENGTH.unpack_from(data)
         return str(msgpack.unpackb(data[_LENGTH.size : _LENGTH.size + length])["cluster"])
-    except (struct.error, ValueError, TypeError, KeyError, msgpack.UnpackException):
+    except struct.error, ValueError, TypeError, KeyError, msgpack.UnpackException:
         return ""
 
 

@@ -112,5 +112,5 @@ def cluster_in(data_dir: Path) -> str | None:
     read. The tracker's start reports such an error."""
     try:
         return known_cluster(data_dir)
-    except (P2PError, OSError):
+    except P2PError, OSError:
         return None

@@ -108,5 +108,5 @@ def _read_identity(storage: Storage, name: str) -> Identity | None:
     try:
         fields = records.read_header(scan.records[0][1].body)
         return Identity(str(fields["cluster"]), str(fields["node"]), str(fields["birth"]))
-    except (ValueError, KeyError):
+    except ValueError, KeyError:
         return None

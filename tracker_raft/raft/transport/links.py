@@ -518,7 +518,7 @@ class TcpLinks:
                     link = await sockets.connect(lambda: TrackerLink(self, node), address, tls)
             except ssl.SSLError as error:
                 self.note_tls_error(node, f"no TLS connection with {address}", error)
-            except (OSError, TimeoutError):
+            except OSError, TimeoutError:
                 pass
             else:
                 try:

@@ -50,7 +50,7 @@ async def reconnect(
             said = await _ask(links, node, address, replace(links.me, probe=True))
     except ConnectionRefusedError:
         return Reconnect.REFUSED, None
-    except (OSError, UnicodeError, TimeoutError, EOFError, P2PError):
+    except OSError, UnicodeError, TimeoutError, EOFError, P2PError:
         return Reconnect.NO_ANSWER, None
     return Reconnect.SAME_RUN, said
 
@@ -118,5 +118,5 @@ class RemovalNotices:
             address = Address.parse(member.raft)
             async with asyncio.timeout(FAREWELL_TIMEOUT_S):
                 await _ask(self._links, member.node, address, me)
-        except (OSError, UnicodeError, TimeoutError, EOFError, P2PError):
+        except OSError, UnicodeError, TimeoutError, EOFError, P2PError:
             return

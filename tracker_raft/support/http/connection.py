@@ -366,7 +366,7 @@ class HttpConnection(asyncio.BufferedProtocol):
 
     # -- parts -----------------------------------------------------------------------------------
 
-    async def send_parts(self, parts: AsyncGenerator[Part, None]) -> None:
+    async def send_parts(self, parts: AsyncGenerator[Part]) -> None:
         """Send the parts of the last response, each when the client has read the one before. Ends
         when the connection does. Raises what ``parts`` raises; the response is then incomplete."""
         transport, clock = self._open_transport(), self._host.loop.time

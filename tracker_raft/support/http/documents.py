@@ -4,14 +4,12 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 FRESH_S: Final = 1.0
 
-T = TypeVar("T")
 
-
-class Document(Generic[T]):
+class Document[T]:
     """A briefly cached result of ``make``. Callers that ask while it is being made share that
     result."""
 

@@ -14,7 +14,7 @@ from typing import Final
 import psutil
 
 from tracker_raft.support.histogram import Histogram
-from tracker_raft.support.http.metrics import Metric, Reading, State
+from tracker_raft.support.http.metrics import Metric, Reading
 from tracker_raft.support.system import descriptors, outputs
 
 CONTENT_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
@@ -43,7 +43,7 @@ PROCESS: Final[tuple[Metric[psutil.Process], ...]] = (
 """The metrics of any process. All but the last are standard in the libraries of Prometheus."""
 
 
-def render(metrics: Sequence[Metric[State]], state: State) -> bytes:
+def render[State](metrics: Sequence[Metric[State]], state: State) -> bytes:
     """Return the body of ``/metrics``: ``metrics`` as read from ``state``, and the standard metrics
     of this process."""
     lines = [line for one in metrics for line in _lines(one, one.read(state))]
@@ -58,7 +58,7 @@ def _of_process(metric: Metric[psutil.Process]) -> Reading:
     return None
 
 
-def _lines(metric: Metric[State], reading: Reading) -> Iterator[str]:
+def _lines[State](metric: Metric[State], reading: Reading) -> Iterator[str]:
     name = metric.name
     yield f"# HELP {name} {metric.help}"
     yield f"# TYPE {name} {metric.kind}"

@@ -91,7 +91,7 @@ class Response:
     kind: str = TEXT
     headers: tuple[tuple[str, str], ...] = field(default=(), repr=False)
     stream: EventStream | None = None
-    parts: AsyncGenerator[Part, None] | None = None
+    parts: AsyncGenerator[Part] | None = None
     length: int | None = None
     end: Callable[[], object] = _nothing
     """A function that is called once the response was sent, or could not be."""

@@ -8,12 +8,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
 from enum import StrEnum
-from typing import Generic, TypeVar
 
 from tracker_raft.support.histogram import Histogram
 from tracker_raft.support.structs import dataclass
 
-State = TypeVar("State", contravariant=True)
 Reading = float | Histogram | Mapping[str, float] | None
 """The value of a metric: a number, a histogram, a number for each value of its label, or None if it
 has no value at present."""
@@ -26,7 +24,7 @@ class MetricKind(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Metric(Generic[State]):
+class Metric[State]:
     """One Prometheus metric: its name, its help text, and the function that reads its value."""
 
     name: str
@@ -42,7 +40,7 @@ class Metric(Generic[State]):
         return MetricKind.COUNTER if self.name.endswith("_total") else MetricKind.GAUGE
 
 
-def documented(metrics: Iterable[Metric[State]]) -> str:
+def documented[State](metrics: Iterable[Metric[State]]) -> str:
     """Return the Markdown table of ``metrics`` for the manual."""
     rows = ["| metric | meaning |", "|---|---|"]
     for one in metrics:

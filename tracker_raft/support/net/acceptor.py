@@ -223,7 +223,7 @@ class Acceptor:
         connection = pending.socket
         try:
             first = connection.recv(1, socket.MSG_PEEK)
-        except (BlockingIOError, InterruptedError):
+        except BlockingIOError, InterruptedError:
             return
         except OSError:
             first = b""

@@ -32,7 +32,7 @@ class AddressChanges:
         Return None if the system does not announce them."""
         try:
             sock = forks.new_socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE)
-        except (AttributeError, OSError):
+        except AttributeError, OSError:
             return None
         try:
             sock.setblocking(False)

@@ -19,9 +19,7 @@ import socket
 import ssl
 from collections.abc import Callable
 from functools import cache
-from typing import Any, TypeVar
-
-_Owner = TypeVar("_Owner")
+from typing import Any
 
 ALERT_S = 0.05
 """The time to wait for the TLS alert of a side that closed the connection. It is short because the
@@ -85,14 +83,14 @@ def wrap(
     return secure
 
 
-def handshake(
+def handshake[Owner](
     sock: socket.socket,
     context: ssl.SSLContext,
     timeout_s: float,
-    owner_of: Callable[[Any], _Owner],
+    owner_of: Callable[[Any], Owner],
     *,
     server_side: bool = False,
-) -> tuple[ssl.SSLSocket, _Owner]:
+) -> tuple[ssl.SSLSocket, Owner]:
     """Start TLS on a connected socket; returns it with the owner of the other side's certificate.
 
     ``sock`` is closed after an error. Raises :class:`OSError`, of which :func:`refusal` says

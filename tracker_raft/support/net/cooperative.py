@@ -10,12 +10,10 @@ import select
 import socket
 import sys
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 from tracker_raft.errors import LocalError
 from tracker_raft.support.system import real_time as time
-
-T = TypeVar("T")
 
 
 def is_patched(module: str = "socket") -> bool:
@@ -37,7 +35,7 @@ def check_patches() -> None:
         )
 
 
-def at_once(sock: socket.socket, call: Callable[..., T], *args: Any) -> T:
+def at_once[T](sock: socket.socket, call: Callable[..., T], *args: Any) -> T:
     """Call a method of ``sock``. Raises :class:`BlockingIOError` instead of waiting. No other
     greenlet runs meanwhile, so none sees the changed mode."""
     before = sock.gettimeout()
@@ -48,7 +46,7 @@ def at_once(sock: socket.socket, call: Callable[..., T], *args: Any) -> T:
         sock.settimeout(before)
 
 
-def when_ready(
+def when_ready[T](
     sock: socket.socket, event: int, until_s: float, call: Callable[..., T], *args: Any
 ) -> T:
     """Call a method of ``sock``, waiting for the poll ``event`` while it would block. Raises

@@ -9,7 +9,7 @@ limit, and might be served in vain. The same holds among the sources when a whol
 
 from __future__ import annotations
 
-from typing import Generic, Protocol, TypeVar
+from typing import Protocol
 
 from tracker_raft.support.net.admission import ConnectionSlot
 
@@ -25,10 +25,7 @@ class Newcomer(Protocol):
     def place(self) -> ConnectionSlot: ...
 
 
-One = TypeVar("One", bound=Newcomer)
-
-
-class HandshakeQueue(Generic[One]):
+class HandshakeQueue[One: Newcomer]:
     """The waiting connections of one port, whose sources take turns. With ``newest_first``, a
     source's newest connection goes first, and otherwise its oldest."""
 

@@ -28,7 +28,7 @@ def number_of(host: str) -> str:
     except ValueError:
         try:  # the resolver also takes 127.1 and 0
             return socket.inet_ntoa(socket.inet_aton(host))
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return ""
     return str(getattr(found, "ipv4_mapped", None) or found)
 

@@ -53,6 +53,6 @@ def stays_here(connection: socket.socket) -> bool:
     """Whether both ends are on this machine. False if the connection is broken."""
     try:
         here, there = connection.getsockname()[0], connection.getpeername()[0]
-    except (OSError, IndexError):
+    except OSError, IndexError:
         return False
     return bool(here == there) or is_loopback(str(there))

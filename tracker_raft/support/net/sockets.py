@@ -9,7 +9,7 @@ import socket
 import ssl
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from typing import Any, TypeVar
+from typing import Any
 
 from tracker_raft.support.address import Address
 from tracker_raft.support.net import dialling
@@ -17,8 +17,6 @@ from tracker_raft.support.net.own_addresses import number_of, says_loopback
 from tracker_raft.support.net.tcp import prompt
 from tracker_raft.support.net.tls import TlsTransport
 from tracker_raft.support.system import forks
-
-Made = TypeVar("Made", bound=asyncio.BufferedProtocol)
 
 
 async def listeners(address: Address, *, backlog: int = 128) -> list[socket.socket]:
@@ -69,7 +67,7 @@ def _listener(family: int, kind: int, protocol: int, place: Any, backlog: int) -
     return listener
 
 
-async def connect(
+async def connect[Made: asyncio.BufferedProtocol](
     factory: Callable[[], Made], address: Address, tls: ssl.SSLContext | None = None
 ) -> Made:
     """Connect with the options of :func:`prompt`, and by TLS if ``tls`` is given. Raises
@@ -111,7 +109,7 @@ async def _resolve(address: Address) -> Sequence[dialling.Found]:
     return lookup.result()
 
 
-async def _open(
+async def _open[Made: asyncio.BufferedProtocol](
     factory: Callable[[], Made], endpoint: socket.socket, tls: ssl.SSLContext | None
 ) -> Made:
     loop = asyncio.get_running_loop()

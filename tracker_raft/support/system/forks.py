@@ -20,12 +20,9 @@ import threading
 from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
-from typing import TypeVar
 
 from tracker_raft.support.system import locks
 from tracker_raft.support.system import real_time as time
-
-_Made = TypeVar("_Made", int, socket.socket)
 
 _ATTEMPTS = 50
 _PAUSE_S = 0.002
@@ -60,7 +57,7 @@ def watch_thread() -> None:
         _own.end = _ThreadEnd()
 
 
-def uninherited(make: Callable[[], _Made]) -> _Made:
+def uninherited[Made: (int, socket.socket)](make: Callable[[], Made]) -> Made:
     """Return the descriptor or socket that ``make`` opens, and keep it out of forked children.
 
     If a fork comes before the registration, this closes the result and calls ``make`` again. Lock,
@@ -84,7 +81,7 @@ def new_socket(family: int, kind: int = socket.SOCK_STREAM, protocol: int = 0) -
     return uninherited(lambda: socket.socket(family, kind, protocol))
 
 
-def register(made: _Made) -> _Made:
+def register[Made: (int, socket.socket)](made: Made) -> Made:
     """Keep a descriptor out of the children of later forks, and return it. Use it where a second
     opening is impossible, as for an accepted connection."""
     watch_thread()

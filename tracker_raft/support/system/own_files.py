@@ -176,7 +176,7 @@ def is_locked(path: Path) -> bool:
     Raises as :func:`open_own`."""
     try:
         handle = open_own(path, os.O_RDONLY)
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return False
     try:
         return not locks.try_lock(handle, shared=True)

@@ -65,7 +65,7 @@ def share() -> Iterator[str]:
 def _usual() -> range:
     try:
         end = int(KERNEL_RANGE.read_text().split()[0])
-    except (OSError, ValueError, IndexError):
+    except OSError, ValueError, IndexError:
         end = 32_768
     # Where the kernel's range covers nearly all ports, any port will do.
     return range(LOWEST, end if end > LOWEST + COUNT_MIN else 65_536)

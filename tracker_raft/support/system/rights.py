@@ -112,7 +112,7 @@ def rights_at(place: str | Path, *, has_acls: bool = True) -> Rights | None:
         status = os.lstat(place)
         if stat.S_ISREG(status.st_mode) or stat.S_ISDIR(status.st_mode):
             return rights_of(place, status, has_acls=has_acls)
-    except (FileNotFoundError, NotADirectoryError, PermissionError):
+    except FileNotFoundError, NotADirectoryError, PermissionError:
         pass
     return None
 

@@ -28,7 +28,7 @@ def boot_time() -> bytes:
 
     try:
         return b"%d" % psutil.boot_time()
-    except (OSError, RuntimeError):
+    except OSError, RuntimeError:
         return os.urandom(16).hex().encode()
 
 

@@ -94,6 +94,6 @@ def _may_enter(directory: str) -> bool:
 def _place(find: Callable[[str], Path]) -> Path | None:
     try:
         place = find(APP)
-    except (RuntimeError, KeyError, OSError):
+    except RuntimeError, KeyError, OSError:
         return None
     return _or_stand_in(place) if place.is_absolute() else None

@@ -138,7 +138,7 @@ class BindingFiles:
         try:
             is_own = self._disk.stat(place).st_uid == os.geteuid()
             return (self._disk.read(place) or b"") if is_own else b""
-        except (FileNotFoundError, NotADirectoryError, PermissionError):
+        except FileNotFoundError, NotADirectoryError, PermissionError:
             return b""
         except OSError as error:  # a failing home directory must not take the store with it
             _log.warning(

@@ -314,5 +314,5 @@ def decode(data: bytes) -> list[Binding]:
     try:
         found = [_from_row(*row) for row in msgpack.unpackb(data)]
         return [one for one in found if split_reference(one.reference)[0] == one.record.name]
-    except (ValueError, TypeError, P2PError, msgpack.UnpackException):
+    except ValueError, TypeError, P2PError, msgpack.UnpackException:
         return []

@@ -140,7 +140,7 @@ def _is_prepared(store: Path, top: Path, readers: Readers, disk: Disk) -> bool:
     try:
         is_open = disk.stat(f"{top}/{VERSIONS}").st_mode & stat.S_IXOTH
         is_safe = not disk.stat(top, follow=True).st_mode & (stat.S_IWGRP | stat.S_IWOTH)
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return False
     is_marked = top == store / PATHS or _owner(top, disk) == store.resolve()
     return bool(is_open) and is_safe and is_marked and Readers.of(top, disk) == readers

@@ -168,5 +168,5 @@ def _decode(file: bytes) -> Entry | None:
         for name in ("good", "target"):
             fields[name] = fields[name] and FileRecord.from_wire(fields[name])
         return Entry(**fields)._replace(phase=Phase(fields["phase"]))
-    except (KeyError, ValueError, TypeError, P2PError, msgpack.UnpackException):
+    except KeyError, ValueError, TypeError, P2PError, msgpack.UnpackException:
         return None

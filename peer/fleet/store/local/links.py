@@ -149,7 +149,7 @@ class Links:
         """Return the file mode of ``link``, or 0 if it does not exist."""
         try:
             return self._disk.stat(inside(self._top, link)).st_mode
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return 0
 
 

@@ -255,14 +255,14 @@ class VersionPaths:
             watched, digest = msgpack.unpackb(self._disk.read(f"{entry.place}/{LINKED}") or b"")
             stamp = _Stamp([*map(str, watched)], digest)
             return stamp if self._holds(stamp, entry, place) else None
-        except (ValueError, TypeError, msgpack.UnpackException):
+        except ValueError, TypeError, msgpack.UnpackException:
             return None
 
     def _holds(self, stamp: _Stamp, entry: ContentDirectory, place: Path) -> bool:
         try:
             found = (self._disk.stat(inside(place, path)) for path in stamp.watched)
             return self._digest(entry, place, found) == stamp.digest and entry.is_trusted()
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return False
 
     def _digest(

@@ -108,7 +108,7 @@ def _steps(order: Order, piece_bytes: int) -> Steps:
             stamps = stamps_of(os.fstat(fd))
         finally:
             os.close(fd)
-    except (LocalError, FileNotFoundError, NotADirectoryError):  # the next look finds out why
+    except LocalError, FileNotFoundError, NotADirectoryError:  # the next look finds out why
         return Reading()
     except OSError as error:
         return Reading(error=f"cannot read {source.path}: {error.strerror}")

@@ -88,7 +88,7 @@ class Week:
         before = +self.met
         try:
             fetched = self.lab.follow()
-        except (Killed, LocalError):
+        except Killed, LocalError:
             assert fault in (self.steps.kill, self.steps.fill_disk)
             fetched = None
         if self.steps.end() or fetched is None:

@@ -166,7 +166,7 @@ class Days:
             outcome = "done"
         except Occupied:
             outcome = "refused"
-        except (Killed, LocalError):
+        except Killed, LocalError:
             assert self.steps.is_dead or how == "part"  # an unselected file may be in the way
             outcome = "failed"
         outcome = "failed" if self.steps.end() else outcome

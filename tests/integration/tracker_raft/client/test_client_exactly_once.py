@@ -337,7 +337,7 @@ def test_whatever_is_lost_every_answer_is_true(seed: int) -> None:
                 done.append(name)
             except OutcomeUnknown:
                 unknown.append(name)
-            except (Unavailable, SessionExpired):
+            except Unavailable, SessionExpired:
                 refused.append(name)
     assert set(done) <= set(cluster.files), f"seed {seed}: acknowledged and not there"
     assert not set(refused) & set(cluster.files), f"seed {seed}: said not to have happened"

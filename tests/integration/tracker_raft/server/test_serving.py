@@ -293,7 +293,7 @@ async def tell_all(tracker: Serving, message: dict[str, Any], client: Client) ->
         reply = await asyncio.wait_for(client.ask(**message), ANSWER_S)
     except TimeoutError:
         pytest.fail(f"no answer to {message!r:.300}")
-    except (asyncio.IncompleteReadError, ConnectionError):
+    except asyncio.IncompleteReadError, ConnectionError:
         pytest.fail(f"hung up without a word on {message!r:.200}")
     assert ("ok" in reply) != ("error" in reply), f"{message!r:.200} -> {reply}"
     if "error" in reply:
@@ -440,7 +440,7 @@ def test_what_is_raised_deeper_stays_with_its_connection(
             try:
                 reply = replying.result()
                 assert reply.get("error", "internal") == "internal" or name == "lost"
-            except (asyncio.IncompleteReadError, ConnectionError):
+            except asyncio.IncompleteReadError, ConnectionError:
                 pass  # what was to be answered cannot be: the connection ends
             await evil.close()
         assert "ok" in await (await tracker.client()).ask(op="open_session")

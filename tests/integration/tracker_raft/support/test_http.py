@@ -53,7 +53,7 @@ class Served:
             return Response(200, parts=parts, length=PARTS * PART, end=self.ended.set)
         return said(200, f"answer to {request.path}")
 
-    async def _parts(self, *, fails: bool) -> AsyncGenerator[bytes, None]:
+    async def _parts(self, *, fails: bool) -> AsyncGenerator[bytes]:
         while self.parts < PARTS:
             if fails and self.parts == 3:
                 raise NotFound("the rest is gone")

@@ -81,7 +81,7 @@ def fetch(offer: bytes, directory: Path) -> tuple[Path, Path | None]:
         fields = json.loads(offer)
         address = Address.parse(fields["address"])
         files = {name: fields["files"][name].encode() for name in _FILES}
-    except (ValueError, LookupError, TypeError, AttributeError, BadRequest):
+    except ValueError, LookupError, TypeError, AttributeError, BadRequest:
         raise Unavailable("waiting for a valid offer of the pod p2p-backup") from None
     credentials.install(directory / credentials.DIRECTORY, files)
     context = Credentials(directory / credentials.DIRECTORY).client(Trust.TRACKERS)

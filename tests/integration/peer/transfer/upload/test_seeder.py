@@ -221,7 +221,7 @@ def test_connections_that_ask_for_nothing_make_room(
         try:
             with Asker(address) as asker:
                 return bool(asker.ask(Have(content))["complete"])
-        except (Answered, Lost):
+        except Answered, Lost:
             return False
 
     with Asker(address), Asker(address):
