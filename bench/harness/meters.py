@@ -18,7 +18,7 @@ from typing import NamedTuple
 import psutil
 
 from bench.harness.hosts import Host
-from bench.harness.waiting import LIMIT_S
+from bench.harness.waiting import LIMIT_S, end_of
 
 
 class Usage(NamedTuple):
@@ -89,7 +89,7 @@ class Meter:
     def run(self, host: Host, *command: object) -> None:
         """Run a program in the home of ``host``, and keep its usage."""
         with TemporaryFile() as output, host.spawn(command, output) as process:
-            handle = os.pidfd_open(process.pid)
+            handle = end_of(process.pid)
             try:
                 if not select.select([handle], [], [], LIMIT_S)[0]:
                     raise TimeoutError(f"not within {LIMIT_S:g} s: {command}")

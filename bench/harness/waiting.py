@@ -2,13 +2,25 @@
 
 from __future__ import annotations
 
+import ctypes
+import os
 import time
 from collections.abc import Callable
 
+PIDFD_OPEN = 434
 LIMIT_S = 300.0
 QUIET_S, QUIET_SHARE, QUIET_MAX_S = 0.3, 0.15, 30.0
 """Processes that took less than this share of one core for ``QUIET_S`` have nothing to do. After
 ``QUIET_MAX_S`` the benchmark goes on all the same."""
+
+
+def end_of(pid: int) -> int:
+    """Return a descriptor that is readable once the process has ended. Portable builds of Python
+    lack ``os.pidfd_open``."""
+    handle: int = ctypes.CDLL(None, use_errno=True).syscall(PIDFD_OPEN, pid, 0)
+    if handle < 0:
+        raise OSError(number := ctypes.get_errno(), os.strerror(number))
+    return handle
 
 
 def wait_until(

@@ -36,6 +36,7 @@ import psutil
 
 from bench.harness import measure
 from bench.harness.fleets import Fleet, Writer, cpu_s
+from bench.harness.waiting import end_of
 from tracker_raft.testing.conditions import CUT
 from tracker_raft.testing.network import CLIENTS, between
 
@@ -246,12 +247,12 @@ def end_process(pid: int, number: signal.Signals) -> float:
 
     Raises TimeoutError when it still runs :data:`GONE_S` seconds later.
     """
-    handle = os.pidfd_open(pid)  # tells of the end by itself: looking again and again costs time
+    handle = end_of(pid)  # tells of the end by itself: looking again and again costs time
     try:
         waiting = select.poll()
         waiting.register(handle, select.POLLIN)
         struck = time.monotonic()
-        signal.pidfd_send_signal(handle, number)
+        os.kill(pid, number)
         if not waiting.poll(GONE_S * 1000):
             raise TimeoutError(f"process {pid} still runs {GONE_S} s after {number.name}")
         return struck

@@ -76,9 +76,17 @@ class SeekableFile(io.RawIOBase):
         self._position = start + offset
         return self._position
 
+    def read(self, size: int = -1) -> bytes:
+        """The inherited method resizes its buffer, which fails while the traceback of a failed try
+        keeps a part of it."""
+        if size < 0:
+            return self.readall()
+        view = memoryview(bytearray(size))
+        return bytes(view[: self.readinto(view)])
+
     def readinto(self, buffer: WriteableBuffer) -> int:
         self._check_open()
-        # The traceback of a repair may keep the view, and Python 3.15 resizes the buffer next.
+        # The traceback of a repair may keep the view, and the caller may resize the buffer next.
         with self._reading(), memoryview(buffer) as whole, whole.cast("B") as view:
             count = self._read(view)
         self._position += count

@@ -42,7 +42,7 @@ def members(name, cls):
         if not member.startswith("_"):
             yield f"{name}.{member}"
             value = getattr(cls, member, None)
-            if inspect.isroutine(value) and is_ours(value):
+            if inspect.isroutine(value) and callable(value) and is_ours(value):
                 yield from parameters(f"{name}.{member}", value)
     if issubclass(cls, BaseException):
         yield from (f"{name} is caught as {base.__name__}" for base in cls.__mro__[1:])

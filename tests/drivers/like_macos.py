@@ -61,6 +61,7 @@ if __name__ == "sitecustomize":
         sys.modules.pop(module, None)
     selectors.DefaultSelector, ctypes.CDLL.__getattr__ = selectors.PollSelector, c_function
     socket.socket.shutdown, socket.socket.accept = shutdown, accept
+    os.process_cpu_count = os.cpu_count
     os.sync = lambda: None  # it would wait for the files of all other tests
     resource.setrlimit(resource.RLIMIT_NOFILE, (256, resource.getrlimit(resource.RLIMIT_NOFILE)[1]))
     sys.addaudithook(hide)

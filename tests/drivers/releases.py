@@ -75,6 +75,9 @@ def unpacked(commit: str, place: Path) -> Path:
         partial = source.with_suffix(f".{os.getpid()}")
         with tarfile.open(fileobj=io.BytesIO(archive.stdout)) as files:
             files.extractall(partial, filter="data")
+        for module in () if hasattr(os, "RWF_NOWAIT") else partial.rglob("*.py"):
+            if "os.RWF_NOWAIT" in (text := module.read_text("utf-8")):  # some builds lack it
+                module.write_text(text.replace("os.RWF_NOWAIT", "0"), "utf-8")
         with suppress(OSError):  # another worker was first
             partial.rename(source)
     return source

@@ -76,6 +76,7 @@ def short():
 def crash():
     outputs.serve()
     for number in range(2000): echo(number, err=number % 2 == 0)
+    warnings.filterwarnings("ignore", ".*use of fork")
     if not (child := os.fork()): sys.exit()
     os.waitpid(child, 0)
     raise ValueError("last words")

@@ -9,7 +9,8 @@ from pathlib import Path
 
 import pytest
 from fleet.agent_world import socket_directory
-from processes import run_pytest
+from processes import processes_naming, run_pytest
+from waiting import wait_until
 
 ROOT = Path(__file__).parents[2]
 EXAMPLES = ROOT / "examples"
@@ -47,6 +48,7 @@ def test_the_chaos_test_of_the_trainer_and_the_server_passes(
     monkeypatch.setenv("TORCHINDUCTOR_CACHE_DIR", str(own_machine / "torch"))
     copy = shutil.copytree(EXAMPLES, own_machine / "examples")
     assert "1 passed" in run("-m", "pytest", "-q", "-k", test, "-p", "no:cacheprovider", cwd=copy)
+    wait_until(lambda: not processes_naming(copy), "the fork server of the data loader has ended")
 
 
 @pytest.mark.extended

@@ -16,8 +16,8 @@ Storage
 -------
 Millions of names must fit in memory and must not slow the garbage collector, which scans every
 object that can refer to others. So the record of a name is **one byte string**
-(:mod:`~machine.names.record`), which the digest hashes and a snapshot stores. The collector skips
-plain dicts of text and bytes (:mod:`tracker_raft.machine.wide_dict`), but not subclasses of dict.
+(:mod:`~machine.names.record`), which the digest hashes and a snapshot stores. The collector then
+meets only a few dicts (:mod:`tracker_raft.machine.wide_dict`), and no object for each name.
 :mod:`~machine.names.name_index` has the names in order. UTF-8 sorts like code points, so byte order
 and the order of Python strings are the same.
 """

@@ -2,7 +2,7 @@
 
 :mod:`tracker_raft.machine.swarm.sweep` adds a content that it finds without a peer. The content is
 removed when a peer joins it, when it is published again, and with its last name. A plain dict of
-bytes and numbers is not scanned by the garbage collector; a sorted list beside it gives the order
+bytes and numbers is one object to the garbage collector; a sorted list beside it gives the order
 for snapshots.
 """
 

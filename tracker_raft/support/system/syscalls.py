@@ -33,7 +33,7 @@ _MISSING = (errno.EPERM, errno.ENOSYS)
 _BLOCK_BYTES = 1 << 20
 _CREDENTIALS = struct.Struct("3i")
 """The layout of the result of ``SO_PEERCRED``: the ids of the process, the user and the group."""
-_LINUX_TCP_OPTIONS = {"TCP_CONGESTION": 13, "TCP_RTO_MIN_US": 45}
+_LINUX_TCP_OPTIONS = {"TCP_CONGESTION": 13, "TCP_NOTSENT_LOWAT": 25, "TCP_RTO_MIN_US": 45}
 """Options that the kernel may have although Python has no constant for them."""
 _AT_FDCWD = -100
 _BIRTH_TIME = 0x800

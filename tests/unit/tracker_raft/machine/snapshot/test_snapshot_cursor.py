@@ -354,8 +354,8 @@ def test_damage_is_told_by_the_feed_that_brings_it(at_b: AtB) -> None:
 
 
 @pytest.mark.full
-def test_a_file_is_nothing_to_the_garbage_collector() -> None:
-    """If this fails, each full collection walks every file, and a tracker pauses for it."""
+def test_a_file_is_no_object_of_the_garbage_collector() -> None:
+    """If this fails, each full collection examines every file, and a tracker pauses for it."""
     gc.freeze()  # what other tests have left is not looked at
     driver = Driver()
     driver.ok(publish("first", "x"))
@@ -367,10 +367,9 @@ def test_a_file_is_nothing_to_the_garbage_collector() -> None:
     apply_all(driver, operations)
     restored = TrackerMachine.restore(driver.machine.snapshot())
 
-    # Sorted lists of a thousand names each are left; a dict of names would be walked as a whole.
+    # A few dicts, and sorted lists of a thousand names each, are left.
     del operations
     gc.collect()
     tracked = gc.get_objects()
     assert len(tracked) - before < 50
-    assert not [found for found in tracked if isinstance(found, dict) and "models/7" in found]
     assert restored.counts() == driver.machine.counts()
