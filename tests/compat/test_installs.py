@@ -83,9 +83,7 @@ def test_the_wheel_works_on_the_newest_python_of_conda_forge(tmp_path):
     try_everyday_commands(place / "bin" / "python", tmp_path)
 
 
-@pytest.mark.parametrize(
-    "old", [("pytest==6.2.5", "pluggy==0.13.1"), ("pytest==7.2.1", "pluggy==1.0")]
-)
+@pytest.mark.parametrize("old", [("pytest==7.4.4", "pluggy==1.0"), ("pytest==8.0.2",)])
 def test_the_plugin_works_under_an_old_pytest(tmp_path, old):
     python = installed(wheel(tmp_path), tmp_path / "venv")
     run(sys.executable, "-m", "pip", "--python", python, "install", "-q", *old)

@@ -53,6 +53,8 @@ PROGRAMS_OF = DATA_OF[1:]
 FIRST = DATA_OF[0]
 """Release 0.1.0, the last one without a cluster version."""
 PREVIOUS = DATA_OF[-1]
+NOT_IN_ALL_BUILDS = {"RWF_NOWAIT": "0", "copy_file_range": "(lambda *_: 0)"}
+"""What old releases use of ``os`` and portable builds of Python lack, and what stands in for it."""
 
 
 def newest_in_each_run(commits):
@@ -75,9 +77,11 @@ def unpacked(commit: str, place: Path) -> Path:
         partial = source.with_suffix(f".{os.getpid()}")
         with tarfile.open(fileobj=io.BytesIO(archive.stdout)) as files:
             files.extractall(partial, filter="data")
-        for module in () if hasattr(os, "RWF_NOWAIT") else partial.rglob("*.py"):
-            if "os.RWF_NOWAIT" in (text := module.read_text("utf-8")):  # some builds lack it
-                module.write_text(text.replace("os.RWF_NOWAIT", "0"), "utf-8")
+        for module in partial.rglob("*.py"):
+            text = module.read_text("utf-8")
+            for name, stand_in in NOT_IN_ALL_BUILDS.items():
+                if f"os.{name}" in text and not hasattr(os, name):
+                    module.write_text(text := text.replace(f"os.{name}", stand_in), "utf-8")
         with suppress(OSError):  # another worker was first
             partial.rename(source)
     return source

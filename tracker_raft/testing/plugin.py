@@ -2,7 +2,7 @@
 
 Every run of pytest loads it where the package is installed. So it imports clients and clusters only
 when a test asks for one of its fixtures. When the first cluster is made, what killed test runs have
-left behind is removed. It uses only what pytest 6.2 and pluggy 0.13 have.
+left behind is removed. It uses only what pytest 7.4 and pluggy 1.0 have.
 """
 
 from __future__ import annotations

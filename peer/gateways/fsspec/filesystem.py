@@ -10,7 +10,7 @@ import errno
 import math
 import os
 from collections.abc import Iterator, Sequence
-from contextlib import AbstractContextManager, ExitStack, nullcontext
+from contextlib import AbstractContextManager, ExitStack, nullcontext, suppress
 from datetime import datetime
 from pathlib import Path
 from typing import Any, BinaryIO, Final, NoReturn
@@ -147,10 +147,10 @@ class P2PFileSystem(AbstractFileSystem):  # type: ignore[misc]  # fsspec has no 
         **kwargs: Any,
     ) -> Iterator[Any]:
         path = self._strip_protocol(path)
-        with as_os_errors(path):
-            loops = on_error is None and self.names.is_link_upward(path)
-        if not loops:
-            yield from super().walk(path, maxdepth, topdown, on_error or _unless_missing, **kwargs)
+        with suppress(OSError), as_os_errors(path):  # the listing gives that to on_error
+            if self.names.is_link_upward(path):
+                return
+        yield from super().walk(path, maxdepth, topdown, on_error or _unless_missing, **kwargs)
 
     def ukey(self, path: str) -> str:
         """Return a cache key for the file. It stays the same while ``path`` resolves to the same

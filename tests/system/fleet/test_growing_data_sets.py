@@ -60,7 +60,7 @@ def test_only_new_files_go_to_the_holders_of_the_base(host, folder):
     assert host.push(folder(new=b"2"), **terms).version == second.version
     assert len(host.push(None, base="a@t", tag="t", remove="new", copies=3).holders) == 3
     assert paths(host, "a@t") == {"large"}
-    assert host.push(None, base="a@t", remove="*").record.size == 0
+    assert host.push(None, base="a@t", remove="*", allow_empty=True).record.size == 0
 
 
 def test_sixteen_jobs_succeed_while_the_leader_is_killed(host, folder, fleet):

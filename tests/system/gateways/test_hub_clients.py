@@ -247,7 +247,8 @@ def test_the_cache_gets_links_to_the_store(fleet, tmp_path):
 @pytest.mark.full
 @pytest.mark.seconds(15)
 @pytest.mark.skipif(not shutil.which("npm"), reason="needs npm")
-def test_the_client_of_npm_works(fleet, tmp_path):
+def test_the_client_of_npm_works(fleet, tmp_path, monkeypatch):
+    monkeypatch.setenv("NODE_DISABLE_COMPILE_CACHE", "1")  # npm would leave that behind
     install = "npm", "install", "--ignore-scripts", "--no-audit", "--prefix", tmp_path
     subprocess.run([*install, NPM_PACKAGE], check=True)
     fleet.hub.push("datasets/org/set", FILES)
