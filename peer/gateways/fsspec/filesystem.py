@@ -10,7 +10,7 @@ import errno
 import math
 import os
 from collections.abc import Iterator, Sequence
-from contextlib import AbstractContextManager, ExitStack, nullcontext, suppress
+from contextlib import AbstractContextManager, ExitStack, nullcontext
 from datetime import datetime
 from pathlib import Path
 from typing import Any, BinaryIO, Final, NoReturn
@@ -147,10 +147,18 @@ class P2PFileSystem(AbstractFileSystem):  # type: ignore[misc]  # fsspec has no 
         **kwargs: Any,
     ) -> Iterator[Any]:
         path = self._strip_protocol(path)
-        with suppress(OSError), as_os_errors(path):  # the listing gives that to on_error
-            if self.names.is_link_upward(path):
-                return
-        yield from super().walk(path, maxdepth, topdown, on_error or _unless_missing, **kwargs)
+        on_error = on_error or _unless_missing
+        try:
+            with as_os_errors(path):
+                loops = self.names.is_link_upward(path)
+        except OSError as error:  # a listing would wait for the same trackers again
+            if on_error == "raise":
+                raise
+            if callable(on_error):
+                on_error(error)
+            return
+        if not loops:
+            yield from super().walk(path, maxdepth, topdown, on_error, **kwargs)
 
     def ukey(self, path: str) -> str:
         """Return a cache key for the file. It stays the same while ``path`` resolves to the same

@@ -172,6 +172,20 @@ def test_names_and_their_files_are_one_tree(fs, giver, tree, tmp_path):
         assert list(text) == ["one\n", "two\n"]
 
 
+def test_a_walk_reports_a_failed_look_up_and_does_not_repeat_it(fs, tree, monkeypatch):
+    def away(*_):
+        raise ConnectionError("no tracker")
+
+    monkeypatch.setattr(type(fs.names), "is_link_upward", away)
+    monkeypatch.setattr(fs, "ls", pytest.fail)
+    for on_error in (None, "raise"):
+        with pytest.raises(OSError, match="no tracker"):
+            list(fs.walk(tree, on_error=on_error))
+    errors = []
+    assert [*fs.walk(tree, on_error="omit"), *fs.walk(tree, on_error=errors.append)] == []
+    assert len(errors) == 1
+
+
 def test_slices(fs, tree):
     path = f"{tree}/a/b/data"
     ranges = [(None, None), (5, 9), (-7, None), (-9, -2), (9, 5), (len(DATA), None), (3, 10**10)]
