@@ -1,4 +1,4 @@
-"""What all child processes of a benchmark share. It imports nothing, so any Python can run it."""
+"""What all child processes of a benchmark share, also those in the Python of a rival."""
 
 import json
 

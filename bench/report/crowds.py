@@ -67,8 +67,7 @@ class Crowd:
                 *(CHAIN, "s/GiB", per_gib(ours, "cpu_s"), per_gib(chain, "cpu_s")),
                 limit=f"each core of a host {among}",
             )
-        if not has_rival:
-            torrents.require()
+        torrents.require()
         ours_s, rival_s = (statistics.median(per_gib(one, "cpu_s")) for one in (ours, rival))
         yield Figure(
             f"{size // 10**6} MB on the last host {among}, unlimited links",

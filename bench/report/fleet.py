@@ -194,8 +194,7 @@ class Shape:
             [megabytes * FRAME_OVERHEAD * 8 / self.mbit] * len(seconds),
             f"our {_spent(ours)}",
         )
-        if not has_rival:
-            torrents.require()
+        torrents.require()
         yield Figure(
             f"{self.agents} hosts fetch {megabytes} MB, uplinks of {self.mbit} Mbit/s",
             "libtorrent",

@@ -23,8 +23,8 @@ from peer.transfer.download.name_watch import check_followed
 from peer.transfer.download.request import FetchRequest
 from tracker_raft.errors import LocalError
 
-P = TypeVar("P", bound=FollowingPeer)
-Owner = Callable[[], AbstractContextManager[P]]
+AnyPeer = TypeVar("AnyPeer", bound=FollowingPeer)
+Owner = Callable[[], AbstractContextManager[AnyPeer]]
 
 
 def iterator(
@@ -49,12 +49,12 @@ def checked_for(peer: FollowingPeer, options: FollowOptions) -> FollowOptions:
     return replace(options, name=name, offline=offline)
 
 
-def run_follower[P: FollowingPeer, H: Handover](
+def run_follower[AnyPeer: FollowingPeer, AnyHandover: Handover](
     options: FollowOptions,
-    owner: Owner[P],
+    owner: Owner[AnyPeer],
     cancel: threading.Event | None,
-    deliver: Callable[[P, FollowOptions, H, Cancel], None],
-    handover: H,
+    deliver: Callable[[AnyPeer, FollowOptions, AnyHandover, Cancel], None],
+    handover: AnyHandover,
 ) -> None:
     """Do the work of a follower's thread. ``deliver`` gives versions to the handover, until its
     token is set."""
