@@ -72,6 +72,12 @@ def had_outage(trackers: Trackers, within_s: float) -> bool:
     return since_s <= within_s
 
 
+def serve_all_users(trackers: Trackers) -> bool:
+    """Whether the trackers have said that they serve every user of their machine."""
+    requester = getattr(trackers, "_requester", None)
+    return requester is not None and bool(requester.rotation.is_open)
+
+
 def _nothing(*_: object, **__: object) -> tuple[()]:
     return ()
 

@@ -326,6 +326,15 @@ class NodeConfig:
     or until all ``members`` have met and none of them has a history."""
     join_answered: bool = False
     """A member of a cluster has answered at an address that this node was told to join."""
+    may_found: bool = True
+    """False declares that the cluster exists, so that an empty directory never founds one."""
+    takes_name: bool = False
+    """While its directory is empty, this node takes the name of the cluster that it finds."""
+
+    @property
+    def is_private(self) -> bool:
+        """Whether other users of this machine need a certificate, even where its owner does not."""
+        return not self.insecure
 
     def __post_init__(self) -> None:
         if not NODE_ID.fullmatch(self.node):

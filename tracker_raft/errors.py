@@ -24,6 +24,7 @@
     │   ├── NoLeader                no_leader          this tracker can reach no leader
     │   ├── ShuttingDown            shutting_down      this tracker is stopping
     │   └── NoTracker               no_tracker         no tracker answered (raised by the client)
+    │       └── OtherFounding       other_founding     only trackers of a new cluster answered
     ├── OutcomeUnknown              outcome_unknown    the operation may have happened
     │   └── Internal                internal           the tracker failed while executing it
     ├── Damaged                     damaged            data on disk is corrupt
@@ -259,6 +260,14 @@ class NoTracker(Unavailable):
     code = "no_tracker"
 
 
+class OtherFounding(NoTracker):
+    """The trackers that answer have founded a new cluster, in place of the one that the client
+    knows. A repeat helps once their data is back, or after ``join --replace``."""
+
+    code = "other_founding"
+    is_traced = False  # no tracker has run the request
+
+
 class OutcomeUnknown(P2PError):
     """The operation may or may not have happened. Read the state before you repeat it, because a
     repeat is a second write."""
@@ -315,6 +324,7 @@ _CLASSES: tuple[type[P2PError], ...] = (
     NoLeader,
     ShuttingDown,
     NoTracker,
+    OtherFounding,
     OutcomeUnknown,
     Internal,
     Damaged,

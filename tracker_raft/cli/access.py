@@ -25,7 +25,7 @@ from tracker_raft.client.calls.users import invited_by, joined_like, keys_of
 from tracker_raft.client.trust.joining import Joined
 from tracker_raft.client.trust.this_user import join_as_user
 from tracker_raft.config import ID_RULE, NODE_ID, Address, MachineLimits
-from tracker_raft.errors import BadRequest, Conflict, Forbidden, LocalError, P2PError
+from tracker_raft.errors import BadRequest, Conflict, Forbidden, LocalError, OtherFounding, P2PError
 from tracker_raft.fleet.cli.host_keys import HostKeys
 from tracker_raft.identity.credentials import Credentials
 from tracker_raft.identity.join_line import ADDRESSES_MAX, TEXT_CHARS_MAX, JoinLine, secret_in
@@ -184,7 +184,8 @@ def _addresses_in(via: str) -> tuple[Address, ...]:
 @click.option(
     "--replace",
     is_flag=True,
-    help="Replace this user's certificate: for another cluster or role, or after a revocation.",
+    help="Replace this user's certificate: for another cluster or role, after a revocation, or for "
+    "a cluster that was founded again. This user's agent follows.",
 )
 def join(line: str, name: str | None, replace: bool) -> None:
     if line == "-":
@@ -201,12 +202,9 @@ def join(line: str, name: str | None, replace: bool) -> None:
     except Conflict as error:
         raise click.UsageError(error.message) from None
     who = f"{joined.principal.name}, to {MAY[joined.principal.role]}"
-    if how in (Joined.ALREADY, Joined.MOVED) and _is_revoked(joined):
+    if how in (Joined.ALREADY, Joined.MOVED) and (why := _why_refused(joined)):
         # No error and no new key: a service runs this at every start, with the token that it has.
-        echo(
-            f"already joined as {joined.principal.name}, but that key was revoked, so the trackers "
-            f"refuse it; the token was not used. To join with a new key, add --replace"
-        )
+        echo(f"already joined as {joined.principal.name}, but {why}")
         return
     if how is Joined.ALREADY:
         echo(
@@ -236,14 +234,23 @@ def join(line: str, name: str | None, replace: bool) -> None:
         echo("the old key was revoked or forgotten, so its roles in namespaces are gone", err=True)
 
 
-def _is_revoked(own: Credentials) -> bool:
-    """Whether a tracker says that the key of ``own`` is revoked. False if none answers soon."""
+def _why_refused(own: Credentials) -> str:
+    """Say why ``own`` cannot use the trackers. Return empty text if it can, or none answers."""
     try:
         with TrackerClient(own.trackers(), identity=own) as client:
             client.status(deadline_s=REVOKED_S)
+    except OtherFounding:
+        return (
+            "trackers with empty directories have founded a new cluster since; the token was not "
+            "used. Bring their volumes back. To use the new cluster instead, add --replace"
+        )
     except P2PError as error:
-        return isinstance(error, Forbidden) and "was revoked" in error.message
-    return False
+        if isinstance(error, Forbidden) and "was revoked" in error.message:
+            return (
+                "that key was revoked, so the trackers refuse it; the token was not used. To join "
+                "with a new key, add --replace"
+            )
+    return ""
 
 
 def _typed_line() -> str:

@@ -27,6 +27,7 @@ from tracker_raft.errors import (
     NoLeader,
     NotFound,
     NoTracker,
+    OtherFounding,
     P2PError,
     Removed,
 )
@@ -121,7 +122,7 @@ class Guarded(click.Group):
             shows = "placements", "lists what is placed"
         elif isinstance(error, NotFound) and command == "rollout" and "placed" in str(error):
             shows = "placements", "lists what is placed, and 'place' starts a rollout"
-        elif isinstance(error, NoTracker | NoLeader):
+        elif isinstance(error, NoTracker | NoLeader) and not isinstance(error, OtherFounding):
             shows = "status", "shows an operator which trackers run; a majority must run"
         elif not isinstance(error, NotFound) or command not in OF_NAMES:
             return ""

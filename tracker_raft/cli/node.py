@@ -136,6 +136,14 @@ does in a stopped process, and that wakes no waiting thread."""
     "is founded once all of --member have met. Default: the secret in $P2P_NODE_SECRET, if any.",
 )
 @click.option(
+    "--found/--no-found",
+    default=True,
+    cls=OrVariable,
+    envvar="P2P_NODE_FOUND",
+    help="--no-found declares that the cluster exists, so that empty directories never found a new "
+    "one, as they would if all volumes were missing. Give it from the second start on.",
+)
+@click.option(
     "--join",
     cls=OrVariable,
     envvar="P2P_NODE_JOIN",
@@ -164,9 +172,9 @@ does in a stopped process, and that wakes no waiting thread."""
     is_flag=True,
     cls=OrVariable,
     envvar="P2P_NODE_INSECURE",
-    help="Let a tracker without an identity listen beyond loopback, where a new cluster gets one "
-    "by default. Anybody who reaches it can then change everything. This is not the opposite of "
-    "--secure, which matters only on loopback, and it removes no existing identity.",
+    help="Let anybody who reaches a tracker without an identity do everything. By default it "
+    "serves only this user and root, and a new cluster beyond loopback gets an identity. This "
+    "removes no existing identity.",
 )
 @click.option(
     "--secure",

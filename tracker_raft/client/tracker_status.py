@@ -132,6 +132,9 @@ class TrackerStatus(TypedDict):
         members_settled: Whether that entry is committed.
         history: A mark of the founding that this tracker's log goes back to. It is None before the
             first commit, and empty if a release before 0.10.0 has founded the cluster.
+        founding: The id of the cluster's founding, which restored clusters inherit. It is None
+            before cluster version 12.
+        takes_name: Whether this tracker is empty, and may still take the name of its cluster.
         joining: Whether this tracker waits to become a member.
         votes: Whether this tracker votes.
         birth: The storage id of a joining tracker, or its fingerprint for a member.
@@ -206,6 +209,8 @@ class TrackerStatus(TypedDict):
     members_index: NotRequired[int]
     members_settled: NotRequired[bool]
     history: NotRequired[str | None]
+    founding: NotRequired[str | None]
+    takes_name: NotRequired[bool]
     joining: NotRequired[bool]
     votes: NotRequired[bool]
     birth: NotRequired[str]

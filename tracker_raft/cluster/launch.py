@@ -201,6 +201,8 @@ class NodeGroup:
             if member.node == place.node or not member.joined:
                 command += ["--member", f"{member.node}={member.raft}"]
         command += ["--cluster", self.layout.cluster, "--log-level", self.launch.log_level]
+        if self.identity is None:
+            command += ["--insecure"]
         if self.launch.log_format != "text":  # a custom command may lack the option
             command += ["--log-format", self.launch.log_format]
         if (timeout_ms := self.launch.election_timeout_ms) is not None:

@@ -20,7 +20,6 @@ from tracker_raft.client.transport.dial import ConnectionLost
 from tracker_raft.cluster.state import NodePlace
 from tracker_raft.config import Address, ClientConfig
 from tracker_raft.errors import P2PError
-from tracker_raft.identity import own_clusters
 from tracker_raft.identity.credentials import Credentials
 from tracker_raft.settings import NO_IDENTITY, Settings
 from tracker_raft.support.as_json import AsJson
@@ -52,14 +51,7 @@ def ask_status(
     )
     own = identity or NO_IDENTITY
     with TrackerClient([address], identity=own, settings=Settings(), config=config) as client:
-        try:
-            return client.status(address)
-        except P2PError as error:
-            lost = error.__cause__
-            is_outdated = isinstance(lost, ConnectionLost) and lost.outdated
-            if not (is_outdated and identity is not None and own_clusters.renew_here(identity)):
-                raise
-        return client.status(address)  # the authorities were replaced
+        return client.status(address)
 
 
 def _reason(error: P2PError) -> str:

@@ -21,6 +21,7 @@ Modules, in reading order
 2. :mod:`.credentials` loads credentials, and makes TLS contexts from them. :mod:`.locking` guards
    their replacement, and :mod:`.mounted` handles those that the process cannot change.
    :mod:`.own_clusters` finds the credentials for the clusters that this user has started.
+   :mod:`.known_founding` remembers which founding of the cluster an identity has met.
 3. :mod:`.join_line` encodes join tokens, and :mod:`.renewal` decides when to renew a certificate.
    :mod:`.validity` compares a certificate's dates with clocks.
 4. :mod:`.authority` is one authority, :mod:`.issuer` holds both, and :mod:`.rollover` replaces

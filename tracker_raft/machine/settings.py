@@ -2,7 +2,9 @@
 
 Those of :data:`KEYS` are the retention policy. ``identity`` is 1 while identity is offered, and 2
 once it is required (:mod:`tracker_raft.identity.protection`). ``backup_made_s`` is the Unix time of
-the last backup that a client noted. Other parts keep single numbers here too, under their own keys.
+the last backup that a client noted. ``founding`` and ``founding_late`` are the cluster's founding
+(:mod:`tracker_raft.protocol.founding`). Other parts keep single numbers here too, under their own
+keys.
 
 Unset ones are absent. So a cluster without settings has the same state hash and snapshot as one of
 a release before settings. Names are those of the wire, where unseeded contents are ``unsourced``.
@@ -21,10 +23,12 @@ from tracker_raft.machine.snapshot.digest import Digest
 from tracker_raft.machine.snapshot.table import Row, Table
 from tracker_raft.protocol.access import IdentityMode
 from tracker_raft.protocol.commands import SetRetention
+from tracker_raft.protocol.founding import Founding
 
 KEYS: Final = ("versions_kept", "unsourced_after_ms", "remove_unsourced_after_ms")
 IDENTITY: Final = "identity"
 BACKUP: Final = "backup_made_s"
+FOUNDING: Final = "founding", "founding_late"
 _MODES: Final = (IdentityMode.OFF, IdentityMode.OFFERED, IdentityMode.REQUIRED)
 
 
@@ -76,6 +80,18 @@ class ReplicatedSettings(StatePart):
         wrong clock would hide that later backups are missing."""
         self.put(BACKUP, made_s)
 
+    @property
+    def founding(self) -> Founding | None:
+        """The founding of the cluster, or None if it has no id."""
+        number, is_late = map(self.get, FOUNDING)
+        return Founding(number, bool(is_late)) if number else None
+
+    def note_founding(self, founding: Founding) -> None:
+        """Record the founding, unless the cluster has one."""
+        if self.founding is None:
+            for key, value in zip(FOUNDING, founding, strict=True):
+                self.put(key, int(value))
+
     def change(self, wanted: SetRetention) -> dict[str, Any]:
         """Apply ``wanted`` and return the whole policy (:meth:`shown`)."""
         for key in KEYS:
@@ -108,9 +124,7 @@ class ReplicatedSettings(StatePart):
         """Describe the snapshot table ``settings``: (name, number), sorted by name."""
         check = row_checks.each(_check_setting)
         return (
-            Table(
-                "settings", "setting", itemgetter(1), self._rows_after, check, self.load, _policy
-            ),
+            Table("settings", "setting", itemgetter(1), self._rows_after, check, self.load, _kept),
         )
 
     def _rows_after(self, key: str | None) -> Iterator[tuple[str, Row]]:
@@ -130,5 +144,6 @@ def _check_setting(key: str, value: int) -> None:
     row_checks.numbers(value)
 
 
-def _policy(rows: Iterable[Row]) -> Iterator[Row]:
-    return (row for row in rows if row[0] in KEYS)
+def _kept(rows: Iterable[Row]) -> Iterator[Row]:
+    """Select the settings that a restored cluster inherits."""
+    return (row for row in rows if row[0] in (*KEYS, *FOUNDING))

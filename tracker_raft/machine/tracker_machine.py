@@ -52,6 +52,7 @@ from tracker_raft.machine.tables import DECODER, LETS_FLEET_REST, Tables
 from tracker_raft.machine.upgrades import raise_version
 from tracker_raft.protocol.access import Actor
 from tracker_raft.protocol.commands import (
+    INTEGER_MAX,
     FileRecord,
     Join,
     OpenSession,
@@ -61,6 +62,7 @@ from tracker_raft.protocol.commands import (
 )
 from tracker_raft.protocol.costs import NAMES_MAX, SMALL
 from tracker_raft.protocol.entries import LoggedOperation, unpack_entry
+from tracker_raft.protocol.founding import SINCE, Founding
 from tracker_raft.protocol.operation import Kind, names_written
 from tracker_raft.protocol.operation_list import COSTS, RENEW_MANY
 from tracker_raft.protocol.quotas import UNLIMITED
@@ -116,6 +118,11 @@ class TrackerMachine:
     def version(self) -> int:
         """The cluster version (:mod:`tracker_raft.versions`)."""
         return self.features.version
+
+    @property
+    def founding(self) -> Founding | None:
+        """The founding of the cluster, or None if it has no id."""
+        return self.settings.founding
 
     # -- writes -----------------------------------------------------------------------------------
 
@@ -253,6 +260,9 @@ class TrackerMachine:
             return self._sessions.open(self.time_ms, secret_hash, by, self._admit)
         if op == RAISE_VERSION:
             asked = check_int("version", body.get("version"), OLDEST, NEWEST)
+            if asked >= SINCE and "founding" in body:
+                proposed = check_int("founding", body["founding"], 1, INTEGER_MAX)
+                self.settings.note_founding(Founding(proposed, is_late=self.version > OLDEST))
             raise_version(self._tables, asked, self.time_ms)
             return {"version": self.version}
         operation = DECODER.parse(body, self.version)

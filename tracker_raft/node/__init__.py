@@ -7,6 +7,7 @@
 * :mod:`.first_identity` makes or fetches the tracker's certificate before its first start.
 * :mod:`.joining` finds the cluster that the tracker joins, and adds the tracker to it.
 * :mod:`.standing` judges the refusals of other trackers, and says what ends them.
+* :mod:`.displacement` withdraws a tracker that has founded a second cluster by mistake.
 * :mod:`.loop` is the event loop of that thread.
 
 Nothing here changes the process: its signals, collector, limits and logging belong to the program.

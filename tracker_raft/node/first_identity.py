@@ -130,6 +130,18 @@ def require_secret(config: NodeConfig, own: Credentials) -> None:
         )
 
 
+def require_way_in(config: NodeConfig) -> None:
+    """Raise :class:`LocalError` if a tracker that may found no cluster has no data, and no cluster
+    could add it. That needs the secret, or a list of members without identity."""
+    can_wait = config.by_secret or (len(config.members) > 1 and config.identity is None)
+    if not can_wait and is_blank(config.data_dir):
+        raise LocalError(
+            f"{config.data_dir} has no data, and --no-found says that the cluster exists; nothing "
+            f"was started. Mount its volume, restore a backup, or give it --join. To found a new "
+            f"cluster, start it once without --no-found"
+        )
+
+
 def choose_trust(
     own: Credentials, config: NodeConfig, trust: SignerTrust, line: JoinLine | None
 ) -> None:

@@ -21,6 +21,7 @@ from tracker_raft.identity.signer_trust import SignerTrust
 from tracker_raft.node import listening
 from tracker_raft.node.first_identity import is_wanted
 from tracker_raft.node.joining import addresses_of
+from tracker_raft.raft.membership.configuration import CLUSTER_MEMBERS_MAX
 from tracker_raft.raft.startup.data_directory import cluster_in
 from tracker_raft.support.net.own_addresses import is_here, is_wildcard, says_loopback
 from tracker_raft.support.structs import dataclass
@@ -32,6 +33,7 @@ _ARGUMENTS: Final = {
     "--advertise HOST:PORT": "advertise='HOST:PORT'",
     "--id": "the first argument",
     "--insecure": "insecure=True",
+    "--no-found": "found=False",
     "--secure": "secure=True",
     "--member": "members=",
     "--secret-file": "secret=",
@@ -96,6 +98,7 @@ class NodeOptions:
     http_key: Path | None
     election_timeout_s: float
     secret: str | bytes | Path | None = None
+    found: bool = True
 
     def resolve(self) -> Start:
         """Decide how the tracker starts. This reads the data directory and resolves host names, but
@@ -121,7 +124,10 @@ class NodeOptions:
         if http is not None and http.is_default and _overlap(config.raft_bind, http.bind):
             http = replace(http, bind=Address(http.bind.host, 0))  # HTTP would take the port first
         timing = RaftTiming(election_timeout_s=self.election_timeout_s)
-        config = replace(config, timing=timing, http=http)
+        takes_name = config.by_secret and self.cluster is None
+        config = replace(
+            config, timing=timing, http=http, may_found=self.found, takes_name=takes_name
+        )
         trackers: Sequence[Address] = ()
         if self.join is not None:
             trackers = addresses_of(self.join) if line is None else line.trackers
@@ -186,6 +192,12 @@ def node_config(
         raise BadRequest(f"others cannot connect to {advertised}: set --advertise HOST:PORT")
     raft_bind = Address.parse(raft_listen) if raft_listen else None
     voters = tuple(Member.parse(text) for text in members)
+    if len(voters) > CLUSTER_MEMBERS_MAX:
+        raise BadRequest(
+            f"--member lists {len(voters)} trackers, and a cluster has at most "
+            f"{CLUSTER_MEMBERS_MAX}; nothing was started. Three or five are enough: other machines "
+            f"use them as clients"
+        )
     if not voters:
         behind = str(Address(client_bind.host, client_bind.port + 1))
         raft_bind = raft_bind or Address.parse(behind)

@@ -25,6 +25,7 @@ from tracker_raft.config import Address, NodeConfig
 from tracker_raft.errors import BadRequest
 from tracker_raft.raft.membership.configuration import is_majority
 from tracker_raft.raft.membership.refusals import Cause, HeardRefusal
+from tracker_raft.raft.reconfiguration import history_keeper
 from tracker_raft.raft.replica import Replica
 from tracker_raft.raft.transport.links import TcpLinks
 from tracker_raft.support.output.hints import command_line
@@ -73,7 +74,7 @@ class Standing:
         self._reported = ""
         self._timer: asyncio.TimerHandle | None = None
         links.on_refused = self._refused
-        if config.by_secret:
+        if config.by_secret or not config.may_found:
             self._look_later(LASTING_S)
 
     def close(self) -> None:
@@ -169,9 +170,18 @@ class Standing:
                 f"that. It waits for {self._call(found, 'add-node', own)}"
             )
         listed = self._replica.membership.history.founds
+        if listed == (node,):
+            wait_s = history_keeper.MEMBERS_WAIT_S
+            return f"it founds a cluster unless members of one call within {wait_s:g} s"
         if missing := [self._why_missing(one, listed) for one in listed if one != node]:
             reasons = "; ".join(filter(None, missing)) or "they are meeting"
             return f"a cluster is founded once all of {', '.join(listed)} have met: {reasons}"
+        if self._is_blank and not self._config.may_found and not self._has_met_history():
+            return (
+                f"{self._config.data_dir} has no data, and no member of the cluster has answered. "
+                f"Mount its volume, start the other members, or restore a backup. To found a new "
+                f"cluster, start all trackers once without --no-found"
+            )
         return "the cluster has not added it as a voter"
 
     def _why_missing(self, node: str, listed: tuple[str, ...]) -> str:
@@ -180,7 +190,10 @@ class Standing:
             return f"it has no connection to {node}"
         if history.founds and history.founds != listed:
             return f"{node} lists {', '.join(history.founds)}, and all need the same list"
-        return "" if history.founds else f"{node} has a history already, so this one waits for it"
+        if history.founds:
+            return ""
+        why = "has a history already" if history.firm else "says that the cluster exists"
+        return f"{node} {why}, so this one waits for it"
 
     def _call(self, member: HeardRefusal, command: str, *words: str) -> str:
         if self._host.is_embedded:
@@ -209,6 +222,8 @@ class Standing:
                 own = str(config.client_advertised)
                 call = self._call(refusal, "replace-node", config.node, own)
                 return f"Start it with {way_in}, and then use {call}"
+            case Cause.OTHER_USER:
+                return "Or run all trackers as one user"
             case Cause.OTHER_LIST:
                 return (
                     "Give all founders the same list. A directory that has met another founder "
@@ -261,7 +276,8 @@ class Standing:
         if may_found and not self._blocking({Cause.NO_MEMBER}):
             self._replica.wait_to_join(False)
             return
-        if self._is_blank and not self._shutting_out():
+        founds_alone = len(self._replica.membership.history.founds) == 1
+        if self._is_blank and not (founds_alone or self._shutting_out()):
             why = self.why_waiting()
             if why != self._reported:
                 self._reported = why

@@ -27,12 +27,14 @@ from tracker_raft.fleet.server.requests import AgentRequests
 from tracker_raft.identity.credentials import DIRECTORY, Credentials
 from tracker_raft.identity.principal import AccessRole
 from tracker_raft.identity.protection import Protection
+from tracker_raft.node.displacement import Displacement
 from tracker_raft.node.standing import Standing
 from tracker_raft.origins.mirror_counts import MirrorUse
 from tracker_raft.origins.server import MirrorRequests
 from tracker_raft.raft.log.directory import Directory, DiskWriter, ThreadWriter
 from tracker_raft.raft.log.inline_sync import DiskTrust
 from tracker_raft.raft.log.segments import Identity
+from tracker_raft.raft.membership.identity import NodeHello
 from tracker_raft.raft.replica import Replica
 from tracker_raft.raft.startup.data_directory import REMOVED_NAME, why_removed
 from tracker_raft.raft.startup.load import recover
@@ -130,14 +132,12 @@ class Tracker:
     """One tracker. It creates its parts and connects them. Only :attr:`leads` may be read outside
     its event loop."""
 
-    def __init__(
-        self, config: NodeConfig, *, is_embedded: bool = False, may_rename: bool = False
-    ) -> None:
+    def __init__(self, config: NodeConfig, *, is_embedded: bool = False) -> None:
         """Prepare a tracker. An embedded one stops when it is shut out, so that its program learns
-        of it. ``may_rename`` lets an empty one take the name of the cluster that it finds."""
+        of it."""
         self.config = self._given = config
         self.is_embedded = is_embedded
-        self._may_rename = may_rename
+        self._may_rename = config.takes_name
         self._new_name: str | None = None
         self._standing: Standing | None = None
         self.boot = secrets.token_hex(8)
@@ -159,7 +159,9 @@ class Tracker:
         await self._serve(loaded, bound)
         if self._new_name is not None:
             log.info("starts again as a tracker of cluster %s", self._new_name)
-            self.config = replace(self._given, cluster=self._new_name)
+            self.config = replace(
+                self._given, cluster=self._new_name, takes_name=False, may_found=False
+            )
             self._monitoring = None
             self._stop.clear()
             await self._serve(lambda: None, lambda: None)
@@ -213,6 +215,7 @@ class Tracker:
             parts.push_async_callback(server.close)
             parts.callback(replica.close)  # first, so that the server sends its refusals
             parts.callback(own.close)
+            parts.enter_context(closing(self._hear_callers(replica, links, server)))
             source = TrackerParts(
                 config, replica, links, server, own, lambda: self._disk, writer.syncs
             )
@@ -259,6 +262,8 @@ class Tracker:
             return "it is still starting"
         source = self._monitoring.source
         replica, links = source.replica, source.links
+        if source.server.why_withdrawn:
+            return source.server.why_withdrawn
         members = [one.node for one in links.allowed.in_force.configuration.members]
         others = [node for node in members if node != self.config.node]
         refusals = "".join(f"; {why}" for why in dict.fromkeys(links.refused.values()))
@@ -302,6 +307,17 @@ class Tracker:
             revocations=lambda: (replica.machine, replica.machine.revocations),
         )
         return own, control, server
+
+    def _hear_callers(self, replica: Replica, links: TcpLinks, server: Server) -> Displacement:
+        """Let the hellos of other trackers show that this one belongs to an existing cluster."""
+        displacement = Displacement(replica, server, self.shut_out)
+
+        def called(hello: NodeHello) -> None:
+            replica.called_by(hello)
+            displacement.called_by(hello)
+
+        links.on_called, links.hello = called, lambda: replica.introduced(links.me)
+        return displacement
 
     def _has_certificate(self, node: str) -> bool:
         """Whether the tracker ``node`` has a certificate."""

@@ -79,6 +79,10 @@ class TrackerNode:
             Give all trackers the same one. The cluster gets an identity, and is founded once all
             ``members`` have met with empty directories. A tracker that starts with an empty
             directory after that waits until a client calls ``add_node`` or ``replace_node`` for it.
+            Without other ``members``, it first waits 3 seconds for those of an existing cluster.
+        found: False declares that the cluster exists, so that empty directories never found a new
+            one, as they would if all volumes were missing. Pass it from the second start on. An
+            empty tracker then waits to be added, or fails if nobody could add it.
         join: A join token from :meth:`invite` or ``p2p-cluster invite --as tracker``, to join a
             running cluster without its ``secret``. The first start exchanges the token for a
             certificate. Later starts use that certificate, so you can keep passing the token, even
@@ -89,10 +93,9 @@ class TrackerNode:
         advertise: The address for clients that is announced to others. None means ``listen``.
         secure: Give a new cluster an identity even on loopback, where it has none by default. Only
             clients with a certificate can then connect. False does not turn an identity off.
-        insecure: Let a tracker without an identity listen beyond loopback, where a new cluster gets
-            one by default. Anybody who reaches it can then change everything. It is not the
-            opposite of ``secure``: each changes the default for one kind of address, neither
-            removes an existing identity, and you cannot pass both.
+        insecure: Let anybody who reaches a tracker without an identity do everything. By default it
+            serves only this user and root, and a new cluster beyond loopback gets an identity. It
+            removes no existing identity, and you cannot pass it with ``secure``.
         trust: Whose signatures the peers of a new cluster accept. ``"pinned"`` accepts the first
             signer of each name, and ``"cluster"`` accepts every publisher. None means ``"cluster"``
             with a new secret, and ``"pinned"`` without one.
@@ -128,6 +131,7 @@ class TrackerNode:
         join: str | Sequence[str | Address] | None = None,
         members: Mapping[str, str | Address] | Sequence[str] | None = None,
         secret: str | bytes | os.PathLike[str] | None = None,
+        found: bool = True,
         raft_listen: str | Address | None = None,
         advertise: str | Address | None = None,
         secure: bool = False,
@@ -165,6 +169,7 @@ class TrackerNode:
             secret=Path(secret).expanduser().absolute()
             if isinstance(secret, os.PathLike)
             else secret,
+            found=found,
         )
         self._on_failure = on_failure
         self._pid = os.getpid()
@@ -537,8 +542,7 @@ class TrackerNode:
             self._bound.set()
 
         async def serve() -> None:
-            may_rename = config.by_secret and self._options.cluster is None
-            tracker = Tracker(config, is_embedded=self._is_embedded, may_rename=may_rename)
+            tracker = Tracker(config, is_embedded=self._is_embedded)
             self._running = asyncio.get_running_loop(), tracker
             if self._stopping.is_set():
                 tracker.stop()
@@ -592,6 +596,8 @@ class TrackerNode:
 def _prepared(start: Start) -> tuple[NodeConfig, Credentials | None]:
     """Give the tracker its identity, and ask the cluster that it joins for its members."""
     config, identity = start.config, None
+    if not (config.may_found or start.trackers):
+        first_identity.require_way_in(config)
     if config.identity is not None:
         with owned(config.data_dir):
             if start.secret is not None:

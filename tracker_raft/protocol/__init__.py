@@ -35,7 +35,7 @@ The other operations are grouped by subject. Read them when you need them:
 * Signed names: :mod:`.signatures` defines what a publisher signs, :mod:`.publishers` lists who may
   publish, and :mod:`.write_queue` orders the writers of one name.
 * The cluster: :mod:`.sessions` lets each write run once, :mod:`.trackers` has status and
-  membership, and :mod:`.backups` records a backup.
+  membership, and :mod:`.backups` records a backup. :mod:`.founding` tells two clusters apart.
 
 The rest are formats and phrases that both sides must agree on:
 

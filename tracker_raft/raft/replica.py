@@ -23,6 +23,7 @@ from __future__ import annotations
 import logging
 import math
 from collections.abc import Callable, Hashable
+from dataclasses import replace
 from typing import Any
 
 from tracker_raft.config import NodeConfig
@@ -42,6 +43,7 @@ from tracker_raft.raft.engine.engine import Engine, Role
 from tracker_raft.raft.engine.fast_path import COMMIT_TOLD_S
 from tracker_raft.raft.interfaces import Links, Scheduler
 from tracker_raft.raft.log.directory import DiskWriter, Storage
+from tracker_raft.raft.membership.identity import NodeHello
 from tracker_raft.raft.membership.members import IndexedConfiguration, membership_at_start
 from tracker_raft.raft.pipeline import LogPipeline
 from tracker_raft.raft.proposals.admission import AdmissionControl
@@ -128,7 +130,9 @@ class Replica:
             config, self, storage, writer, journal, links, scheduler, durable=recovered.snapshot
         )
         stored = recovered.stored_history
-        self._history = HistoryKeeper(config, self.membership, engine, journal, links, stored)
+        self._history = HistoryKeeper(
+            config, self.membership, engine, journal, links, stored, scheduler.time
+        )
         listeners = self._elections, self._proposals.reads, self._divergence, self._history
         self._applier = ConfigurationApplier(
             config, self.membership, engine, journal, links, listeners, self._history
@@ -274,6 +278,27 @@ class Replica:
         founder again. The log must be empty."""
         self._steps.guarded(lambda: self._applier.wait_to_join(waits))
 
+    def introduced(self, me: NodeHello) -> NodeHello:
+        """Return the hello ``me`` with this node's role and founding."""
+        founding = self.machine.founding
+        return replace(me, leads=self.leads, founding=founding.id if founding else 0)
+
+    def called_by(self, hello: NodeHello) -> None:
+        """Take the hello of a tracker that has shown its certificate, and may be no member."""
+        self._steps.guarded(self._history.called_by, hello)
+
+    def is_displaced_by(self, hello: NodeHello) -> bool:
+        """Whether this node is the only voter of a cluster that a secret has founded, and ``hello``
+        is from the leader of another founding that has this node as a voter.
+
+        A restored or upgraded cluster is never displaced: it has the founding of its old trackers,
+        or a late one.
+        """
+        own, node = self.machine.founding, self.config.node
+        if own is None or own.is_late or own.id == hello.founding or not self.config.by_secret:
+            return False
+        return hello.leads and node in hello.members and self.membership.in_force.voters == (node,)
+
     def transfer_leadership(self, target: str | None, patience_s: float, done: Done) -> None:
         """Transfer this node's leadership to ``target``, or with None to the member that is most up
         to date.
@@ -368,8 +393,8 @@ class Replica:
             due_s, soonest_s = self._elections.deadline_s(), now_s
         if due_s <= soonest_s:
             due_s = now_s + self.config.timing.heartbeat_s
-        for deadline_s in (self._transfer.deadline_s(), self._reconfiguration.deadline_s()):
-            if deadline_s is not None:
+        for part in (self._transfer, self._reconfiguration, self._history):
+            if (deadline_s := part.deadline_s()) is not None:
                 due_s = min(due_s, deadline_s)
         return due_s
 

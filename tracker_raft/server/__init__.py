@@ -18,6 +18,7 @@ Modules, in reading order
 -------------------------
 1. :mod:`.server` owns the port, :mod:`.connection` decodes the frames of one client, and
    :mod:`.requests` runs them. :mod:`.services` is how the fleet and the origins run their own.
+   :mod:`.founding_check` keeps the clients of another founding out.
 2. :mod:`.time_slices` shares the time of the loop, and :mod:`.buffers` limits the bytes that are
    held for clients.
 3. :mod:`.owners` checks that a client may use a request session, and :mod:`.own_signatures` that it

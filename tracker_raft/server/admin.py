@@ -20,6 +20,7 @@ from tracker_raft.protocol.access import Actor
 from tracker_raft.protocol.audit import NOTE_ID_BYTES
 from tracker_raft.protocol.commands import Operation
 from tracker_raft.protocol.entries import pack_operation
+from tracker_raft.protocol.founding import as_text
 from tracker_raft.raft.membership.configuration import fingerprint
 from tracker_raft.raft.proposals.pending import (
     NOWHERE,
@@ -303,6 +304,8 @@ class Admin:
             "birth": links.me.storage_id if links.me.joining else fingerprint(links.me.storage_id),
             "joining": links.me.joining,
             "history": history.mark if history.firm else None,
+            "founding": (founding := replica.machine.founding) and as_text(founding.id),
+            "takes_name": config.takes_name and not history.firm,
             "votes": replica.membership.votes,
             "members": self._members(elections.behind),
             "members_index": replica.membership.index,

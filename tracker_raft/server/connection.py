@@ -27,9 +27,10 @@ from typing import Any, Protocol
 from tracker_raft.config import PROTOCOL_VERSION, Address, WireLimits
 from tracker_raft.errors import BY_CODE, Forbidden, NoLeader, P2PError, TooLarge
 from tracker_raft.identity.principal import Principal
-from tracker_raft.protocol import operation_list, wide_tags, wire
+from tracker_raft.protocol import founding, operation_list, wide_tags, wire
 from tracker_raft.protocol.access import Actor
 from tracker_raft.protocol.envelope import check_hello, ids_of, number_of, request_of
+from tracker_raft.protocol.fields import INTEGER_MAX, check_int
 from tracker_raft.raft.proposals.pending import NOWHERE, Position, Reply, ReplyCallback, opened
 from tracker_raft.server.buffers import LINGER_S, UNREAD_BYTES, Buffers
 from tracker_raft.server.time_slices import MANY_WAITING, RoundBudget, Share
@@ -79,6 +80,9 @@ class ServerInterface(Protocol):
     """Rate limit for log lines that clients can cause."""
 
     def hello(self) -> dict[str, Any]: ...
+
+    def founding(self, known: int) -> founding.Founding | None:
+        """Return the founding to tell a client that knows ``known``, if there is one."""
 
     def is_stranger(self, connection: ClientConnection) -> bool:
         """Return whether a connection uses TLS without a certificate. Such a client is told nothing
@@ -131,6 +135,7 @@ class ClientConnection(asyncio.BufferedProtocol):
     # no cache when hundreds of clients alternate.
     __slots__ = (
         "_at_hand",
+        "_awaits_founding",
         "_blocked",
         "_decoder",
         "_greeted_s",
@@ -152,10 +157,12 @@ class ClientConnection(asyncio.BufferedProtocol):
         "actor",
         "certificate_ends_s",
         "greeted",
+        "has_founding",
         "host",
         "in_flight",
         "is_near",
         "joined",
+        "known_founding",
         "opening",
         "owner",
         "place",
@@ -197,6 +204,11 @@ class ClientConnection(asyncio.BufferedProtocol):
         self.greeted, self._greeted_s = False, 0.0
         self._sent_members = 0  # log index of the configuration last sent to the client
         self._wants_members = False
+        self._awaits_founding = False
+        self.known_founding = 0
+        """The id of the founding that the client knows, or 0."""
+        self.has_founding = False
+        """Whether this tracker's founding is known to suit the client."""
         self._knows_wide_tags = False
         self._is_stranger = False
         self._logged_refusal = b""
@@ -473,6 +485,7 @@ class ClientConnection(asyncio.BufferedProtocol):
 
     def _greet(self, number: int, message: wire.Message) -> None:
         check_hello(message)
+        self.known_founding = check_int("founding", message.get("founding", 0), 0, INTEGER_MAX)
         self.server.greet(self)
         self.greeted, self._greeted_s = True, self.read_s
         self._is_stranger = self.server.is_stranger(self)
@@ -481,7 +494,21 @@ class ClientConnection(asyncio.BufferedProtocol):
         self._decoder.frame_bytes_max = self.server.limits.client_frame_bytes_max
         ok = {"protocol": PROTOCOL_VERSION} if self._is_stranger else self.server.hello()
         self._sent_members = self.server.members_index() if ok.get("trackers", True) else -1
-        self._say({"id": number, "ok": ok})
+        self._awaits_founding = wire.has_feature(message, founding.FEATURE)
+        self._say({"id": number, "ok": ok | self._news_of_founding()})
+
+    def _news_of_founding(self) -> dict[str, Any]:
+        """Return the statement of the founding, once, to a client that waits for it."""
+        stated = self.server.founding(self.known_founding) if self._awaits_founding else None
+        if stated is None:
+            return {}
+        self._awaits_founding = False
+        return {founding.FEATURE: tuple(stated)}
+
+    def _notify_founding(self) -> None:
+        """State a new founding. That must come before any reply or list of members from it."""
+        if news := self._news_of_founding():
+            self._say(news)
 
     def notify_members(self) -> None:
         """Send the addresses of the trackers, if they are new and the client accepts
@@ -489,11 +516,14 @@ class ClientConnection(asyncio.BufferedProtocol):
         index = self.server.members_index()
         if self.greeted and self._wants_members and index and self._sent_members != index:
             self._sent_members = index
+            self._notify_founding()
             self._say({"trackers": (index, self.server.trackers())})
 
     def _answer(self, number: int, reply: Reply, at: Position) -> None:
         try:
             self.in_flight -= 1
+            if self._awaits_founding:
+                self._notify_founding()
             if (self._paused or self._whole) and self.in_flight == self._most // 2:
                 self._rounds.handle_later(self)
             index = self.server.members_index()

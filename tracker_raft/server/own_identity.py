@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from tracker_raft.errors import Conflict, LocalError, P2PError
-from tracker_raft.identity import protection
+from tracker_raft.identity import known_founding, protection
 from tracker_raft.identity.credentials import Credentials
 from tracker_raft.identity.join_line import JoinLine
 from tracker_raft.identity.protection import Protection
@@ -57,6 +57,7 @@ class OwnIdentity:
         self._boundary = boundary
         self._loop = asyncio.get_running_loop()
         self._obtaining = asyncio.Lock()
+        self._kept_founding = 0
         self._tasks: set[asyncio.Task[None]] = set()
         if own.credentials is not None:
             self._make_authorities(own.credentials)
@@ -93,7 +94,7 @@ class OwnIdentity:
         self._run("certificate", renewing)
         self._run("addresses", partial(keep_addresses, credentials, lambda: self._links.trackers))
         self._run("authorities", authorities.keep_current)
-        self._run("own key", partial(self._follow_log, OwnKey(credentials, self._replica)))
+        self._run("own key", partial(self._follow_log, credentials))
 
     def _run(self, where: str, work: Callable[[], Coroutine[Any, Any, None]]) -> None:
         self._keep(tasks.lasting(self._loop, self._boundary, where, work))
@@ -102,9 +103,11 @@ class OwnIdentity:
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
-    async def _follow_log(self, own_key: OwnKey) -> None:
+    async def _follow_log(self, credentials: Credentials) -> None:
+        own_key = OwnKey(credentials, self._replica)
         while True:
             is_known = own_key.record()
+            await self._keep_founding(credentials)
             if (
                 self.protection.offered
                 and self._replica.machine.settings.identity is IdentityMode.REQUIRED
@@ -113,6 +116,17 @@ class OwnIdentity:
                 log.info("connections without a certificate are refused from now on")
             is_settled = is_known and not self.protection.offered
             await asyncio.sleep(tasks.until_tick_s(LOOK_S) if is_settled else FIRST_LOOK_S)
+
+    async def _keep_founding(self, credentials: Credentials) -> None:
+        """Store the founding for those who use this tracker's key."""
+        founding = self._replica.machine.founding
+        if founding is None or founding.id == self._kept_founding:
+            return
+        self._kept_founding = founding.id
+        try:
+            await asyncio.to_thread(known_founding.keep, credentials, founding.id)
+        except (OSError, P2PError) as error:
+            log.warning("the founding of the cluster was not stored: %s", error)
 
     def close(self) -> None:
         for task in self._tasks:

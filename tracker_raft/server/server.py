@@ -21,10 +21,12 @@ from tracker_raft.identity.principal import Principal
 from tracker_raft.identity.protection import Protection
 from tracker_raft.identity.tickets import TicketSigner
 from tracker_raft.protocol import wide_tags, wire
+from tracker_raft.protocol.founding import Founding
 from tracker_raft.raft.proposals.pending import ReplyCallback
 from tracker_raft.raft.replica import Replica
 from tracker_raft.server.buffers import Buffers
 from tracker_raft.server.connection import MEMBERS_FEATURE, ClientConnection
+from tracker_raft.server.founding_check import FoundingCheck
 from tracker_raft.server.requests import AdminCallback, Requests
 from tracker_raft.server.services import ClientRequest, Services
 from tracker_raft.server.time_slices import RoundBudget
@@ -32,6 +34,7 @@ from tracker_raft.support.boundary import Boundary
 from tracker_raft.support.net.acceptor import CLEAR_REFUSAL, Acceptor
 from tracker_raft.support.net.admission import Admission, AdmissionLimits, is_local
 from tracker_raft.support.net.budgets import BudgetUse
+from tracker_raft.support.net.local_users import for_other_user
 from tracker_raft.support.output.rare_log import RareLog
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system import tasks
@@ -99,6 +102,7 @@ class Server:
             signer=self._signer,
             services=services,
         )
+        self._founding = FoundingCheck(self.requests)
         self._busy: Busy | None = None
         self._busy_packed = b""
         self._replica = replica
@@ -119,6 +123,7 @@ class Server:
             says=self._refused,
             tls=self._tls,
             clear=lambda: self._protection.accepts_clear,
+            is_private=config.is_private,
         )
         self._checked: object = None
         """The :meth:`_grounds` on which all connections were last found valid."""
@@ -180,13 +185,29 @@ class Server:
             "features": list(FEATURES),
             "node": self.config.node,
             "cluster": self.config.cluster,
-            "trackers": self._trackers(),
+            "trackers": self.trackers(),
             "members": self.members_index(),
             "election_timeout_set_ms": round(self.config.timing.election_timeout_s * 1000),
         }
         if self._protection.credentials is not None:
             said["authorities"] = self._protection.credentials.trusted
+        if self.config.is_private:
+            said["private"] = True
         return said
+
+    def founding(self, known: int) -> Founding | None:
+        return self._founding.stated(known)
+
+    @property
+    def why_withdrawn(self) -> str:
+        """Why this tracker serves no clients, or empty if it does."""
+        return self._founding.why_withdrawn
+
+    def withdraw(self, why: str) -> None:
+        """Answer only questions about this tracker from now on. An empty ``why`` ends that."""
+        self._founding.why_withdrawn = why
+        for connection in list(self.connections):  # they have the founding, or wait for it
+            connection.close()
 
     def budgets(self) -> list[BudgetUse]:
         """The use of the limits that clients share."""
@@ -200,7 +221,7 @@ class Server:
         ]
 
     def trackers(self) -> list[str]:
-        return self._trackers()
+        return [] if self.why_withdrawn else self._trackers()
 
     def refusal(self) -> bytes | None:
         """Return the ``busy`` reply that all writes now get, packed without the map header and the
@@ -227,6 +248,8 @@ class Server:
         hello, and takes no place from others.
         """
         self.require_valid(connection)
+        if connection.place is not None and connection.place.other_user:
+            raise Forbidden(for_other_user("tracker", connection.place.other_user))
         self._valid_until_s = min(self._valid_until_s, connection.certificate_ends_s)
         if connection.tls_context is not None:
             self._contexts[connection.tls_context] = None
@@ -289,7 +312,11 @@ class Server:
         """
         if self._protection.credentials is not None:
             self.require_valid(connection)
-        self.requests.run(ClientRequest(message, read_s, answer, connection))
+        request = ClientRequest(message, read_s, answer, connection)
+        if connection.has_founding:
+            self.requests.run(request)
+        else:
+            self._founding.run(request)
 
     async def _notify_members(self) -> None:
         """Notify idle clients and watches of new members."""

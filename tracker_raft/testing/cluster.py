@@ -18,6 +18,7 @@ from tracker_raft.cluster.launch import Launch, bring_up
 from tracker_raft.cluster.status import NodeReport, to_json
 from tracker_raft.errors import BadRequest, P2PError
 from tracker_raft.fleet.testing.agents import Agents
+from tracker_raft.identity import known_founding
 from tracker_raft.identity.credentials import ADDRESSES, DIRECTORY, Credentials
 from tracker_raft.identity.principal import AccessRole
 from tracker_raft.support.arguments import (
@@ -290,20 +291,22 @@ class ChaosCluster(Cluster):
             if not self._is_healthy(reports):
                 return False
             last_index = max(report.get("commit") or 0 for report in reports)
-            start_empty(self._group, self._directory.path, last_index, time.monotonic() + START_S)
+            founding = max(int(report.get("founding") or "0", 16) for report in reports)
+            until = time.monotonic() + START_S
+            start_empty(self._group, self._directory.path, last_index, founding, until)
         except P2PError, OSError:
             return False
         return True
 
     def _setup(self) -> dict[Path, bytes]:
         """Return the files that :meth:`reset` keeps: the list of nodes, and all credentials.
-        A tracker may still be learning the addresses of the others, so those do not count."""
+        A tracker may still be learning the founding and the addresses of the others, so those do
+        not count."""
         top = self.data_dir
         patterns = "*.json", f"{DIRECTORY}/*", f"*/{DIRECTORY}/*"
         found = (path for pattern in patterns for path in top.glob(pattern))
-        return {
-            path: path.read_bytes() for path in found if path.is_file() and path.name != ADDRESSES
-        }
+        learned = ADDRESSES, known_founding.FILE_NAME
+        return {one: one.read_bytes() for one in found if one.is_file() and one.name not in learned}
 
     def _knows_agents(self) -> bool:
         """Whether an agent has registered. If it still runs, it would take the next test's pushes

@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Final
 from tracker_raft.errors import LocalError
 from tracker_raft.identity import credentials
 from tracker_raft.machine import TrackerMachine
+from tracker_raft.protocol.founding import Founding
 from tracker_raft.raft.log.directory import Directory
 from tracker_raft.raft.snapshot import file as snapshot_file
 from tracker_raft.support.system import locks
@@ -34,15 +35,20 @@ INDEX_STEP: Final = 100_000
 POLL_S: Final = 0.002
 
 
-def start_empty(group: NodeGroup, directory: Path, last_index: int, until: float) -> None:
+def start_empty(
+    group: NodeGroup, directory: Path, last_index: int, founding: int, until: float
+) -> None:
     """Empty the trackers of the run in ``directory``, and wait until they serve. Their log ends at
-    ``last_index``. Raises :class:`LocalError` and ``OSError``."""
+    ``last_index``. They continue ``founding``, if that is not 0, so that their clients go on.
+    Raises :class:`LocalError` and ``OSError``."""
     nodes = group.layout.ids
     with (directory / GATE_NAME).open("a") as gate:
         locks.lock(gate.fileno())
         try:
             _stop(group, directory, until)
             state = _empty_state((last_index // INDEX_STEP + 2) * INDEX_STEP)
+            if founding:
+                state.settings.note_founding(Founding(founding, is_late=False))
             for node in nodes:
                 _replace_data(group.data_dir / node, state, group.layout.cluster)
         finally:

@@ -22,7 +22,7 @@ from peer.files.scanned import Scanned
 from peer.files.shared_files import Content, LosingFiles, MovingFiles, SharedFiles
 from peer.limits import PeerLimits
 from peer.tasks import Scope, interrupted_by
-from peer.trackers import Trackers
+from peer.trackers import Trackers, serve_all_users
 from peer.transfer.announce.equal_copies import combined
 from peer.transfer.announce.file_monitor import FileMonitor
 from peer.transfer.announce.lease import PeerLease
@@ -261,6 +261,7 @@ class SharingService:
                     self.contents,
                     place,
                     insecure=self._place.serves_others,
+                    serves_all_users=partial(serve_all_users, self._trackers),
                     limits=self._limits,
                     tls=self._tls,
                     zone=self._zone,
@@ -312,6 +313,7 @@ class SharingService:
                     self._peer,
                     self.contents,
                     Address(loopback(), 0),
+                    serves_all_users=partial(serve_all_users, self._trackers),
                     limits=self._limits,
                     tls=self._tls,
                     scope=self._scope,

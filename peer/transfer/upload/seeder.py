@@ -69,6 +69,7 @@ from tracker_raft.support.net.admission import (
     source_of,
 )
 from tracker_raft.support.net.dialling import resolve
+from tracker_raft.support.net.local_users import LocalUsers, for_other_user
 from tracker_raft.support.net.tcp import GONE
 from tracker_raft.support.system import descriptors, forks
 from tracker_raft.support.system import real_time as time
@@ -108,7 +109,8 @@ class Seeder:
     meanwhile. :meth:`add` and :meth:`remove` are for contents that are being fetched. With ``tls``
     the seeder serves only peers with a certificate of its cluster. ``other_bases`` finds old
     versions that it does not serve (:mod:`peer.transfer.delta`), and ``other_manifests`` their
-    manifests. Its loops belong to ``scope``.
+    manifests. Its loops belong to ``scope``. Without ``insecure`` and ``tls``, it refuses the other
+    users of this machine, unless ``serves_all_users`` says otherwise.
 
     Raises :class:`BadRequest` for a non-loopback address without ``insecure`` or ``tls``, and
     :class:`LocalError` if it cannot listen there.
@@ -121,6 +123,7 @@ class Seeder:
         bind: Address,
         *,
         insecure: bool = False,
+        serves_all_users: Callable[[], bool] = lambda: False,
         limits: PeerLimits | None = None,
         tls: PeerTls | None = None,
         zone: str = "",
@@ -130,6 +133,7 @@ class Seeder:
     ) -> None:
         self._serves_others = insecure or tls is not None
         require_loopback("peer address", bind, self._serves_others)
+        self._serves_all_users = serves_all_users
         self.tls = tls
         self.peer = peer
         self.limits = limits or PeerLimits()
@@ -534,7 +538,7 @@ class Seeder:
             connection, remote = listener.accept()
             forks.register(connection).setblocking(True)  # BSD passes the listener's mode on
             self._accept_failures = 0
-            self._admit(in_the_clear(connection), str(remote[0]))
+            self._admit(in_the_clear(connection), str(remote[0]), self._for_other_user(connection))
         except BlockingIOError:
             return 0.0
         except OSError as error:
@@ -550,7 +554,15 @@ class Seeder:
         self._accept_failures += 1
         return backoff_s(self._accept_failures - 1, ACCEPT_PAUSE_MIN_S, ACCEPT_PAUSE_MAX_S)
 
-    def _admit(self, channel: Channel, host: str) -> None:
+    def _for_other_user(self, connection: socket.socket) -> Forbidden | None:
+        """Return the refusal of an accepted connection, if its user may not fetch here."""
+        if self._serves_others or self._serves_all_users():
+            return None
+        with LocalUsers() as users:
+            caller = users.other_user(connection)
+        return Forbidden(for_other_user("peer", caller)) if caller else None
+
+    def _admit(self, channel: Channel, host: str, refusal: P2PError | None = None) -> None:
         now_s = time.monotonic()
         session = UploadConnection(self, channel, host)
         thread = threading.Thread(
@@ -558,7 +570,7 @@ class Seeder:
         )
         source = source_of(host)
         with self._lock:
-            refusal, victim = self._refusal(source, now_s), None
+            refusal, victim = refusal or self._refusal(source, now_s), None
             if refusal is None:
                 place, victim = self._admission.admit(source, now_s, session)
                 self._places[session] = place

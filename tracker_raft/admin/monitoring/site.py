@@ -259,10 +259,11 @@ class Site:
     def _audience(self, connection: HttpConnection) -> Audience:
         """Return the class of the caller, which decides what it may see. Raises :class:`P2PError`
         for a certificate that is no longer valid."""
-        if self._is_open or self._source.identity.protection.credentials is None:
+        if self._is_open:
             return Audience.OPERATOR
-        if connection.tls_context is None:
-            is_free = self._source.identity.protection.accepts_clear
+        protection = self._source.identity.protection
+        if connection.tls_context is None or protection.credentials is None:
+            is_free = protection.accepts_clear and not self._source.config.is_private
             is_own = is_own_user(connection.place.source)
             return Audience.OPERATOR if is_free or is_own else Audience.LOCAL
         caller = self._caller(connection)
@@ -296,12 +297,12 @@ class Site:
 
     async def _check(self) -> health.Checks:
         """Run all checks of whether this tracker can serve clients."""
-        replica = self._source.replica
+        replica, server = self._source.replica, self._source.server
         status = replica.status()
         hangs = "its disk hangs" if status.disk_hangs_s else ""
         disk = "its disk is full" if status.disk_full else hangs
         return {
-            "serving": "it stops" if self._source.server.requests.stopping else "",
+            "serving": "it stops" if server.requests.stopping else server.why_withdrawn,
             "member": "" if replica.membership.votes else "it is not a voter yet",
             "disk": "it has no file descriptors left" if status.lacks_descriptors else disk,
             "read": await self._read(),

@@ -7,6 +7,7 @@ the first time. So after an interruption, the same call continues the change.
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import field
 from typing import Any
 
@@ -29,6 +30,7 @@ from tracker_raft.errors import (
     BadRequest,
     NotFound,
     NoTracker,
+    OtherFounding,
     OutcomeUnknown,
     P2PError,
     Unavailable,
@@ -49,6 +51,8 @@ LAST_ATTEMPT_S = 0.25
 """No further attempt begins with less time, because one without a reply leaves a doubt."""
 NOTICE_S = 3.0
 """How long a new tracker may take to notice that the cluster does not have it as a member."""
+NAMING_S = 10.0
+"""How long an empty tracker may take to learn the name of its cluster."""
 
 Progress = Callable[[str], object]
 
@@ -145,7 +149,7 @@ class MemberCalls:
         status = _status(requester, address, deadline)
         new = str(status["node"])
         if new == node:
-            _require_same_cluster(address, status, leader_soon(requester, deadline)[1])
+            status, _ = _status_as_new_member(requester, address, status, deadline)
             if status.get("joining") or status.get("leader") is None:  # else it is done already
                 _change(requester, removal, deadline, report)
                 report(f"the old {node} is removed")
@@ -168,20 +172,36 @@ class MemberCalls:
 
 def _status(requester: Requester, address: Address, deadline: Deadline) -> dict[str, Any]:
     """Return the status of the node at ``address``. A node that accepts the connection may be busy,
-    so it has until the deadline. It may be the first to refuse a certificate after 'rotate-ca'."""
-    may_renew = True
+    so it has until the deadline."""
     while True:
         try:
             left_s = deadline.left_s()
             return requester.ask(address, commands.Status(), deadline, attempt_s=left_s).body
+        except OtherFounding as error:
+            raise _of_another_cluster(address) from error
         except NoTracker as error:
             lost = error.__cause__  # a TLS handshake has a limit of its own
-            if not isinstance(lost, ConnectionLost):
+            if not isinstance(lost, ConnectionLost) or deadline.over or not lost.silent:
                 raise
-            if lost.outdated and may_renew and requester.renew(deadline):
-                may_renew = False
-            elif deadline.over or not lost.silent:
-                raise
+
+
+def _status_as_new_member(
+    requester: Requester, address: Address, status: dict[str, Any], deadline: Deadline
+) -> tuple[dict[str, Any], dict[str, Any]]:
+    """Return the status of the node at ``address``, which had ``status``, and that of the leader.
+    Raises :class:`BadRequest` if they are of different clusters.
+
+    An empty tracker with a secret takes the name of a restored cluster only after it has asked the
+    members. It then starts again, so it is away for a moment.
+    """
+    _, leading = leader_soon(requester, deadline)
+    naming = deadline.within(NAMING_S)
+    while status.get("takes_name") and status["cluster"] != leading["cluster"] and not naming.over:
+        requester.pause(PAUSE_S)
+        with suppress(Unavailable):
+            status = _status(requester, address, deadline)
+    _require_same_cluster(address, status, leading)
+    return status, leading
 
 
 def _members(status: dict[str, Any]) -> list[MemberState]:
@@ -230,15 +250,20 @@ def _require_same_cluster(address: Address, status: dict[str, Any], leader: dict
     """Raise :class:`BadRequest` if the ``status`` of the node at ``address`` shows another cluster
     than that of the ``leader``."""
     if status.get("cluster") != leader.get("cluster"):
+        remedy = ". List the members in its settings" if status.get("takes_name") else ""
         raise BadRequest(
             f"{address} belongs to cluster {status.get('cluster')!r}, expected "
-            f"{leader.get('cluster')!r}; nothing was done"
+            f"{leader.get('cluster')!r}; nothing was done{remedy}"
         )
     if are_strangers(status, leader):
-        raise BadRequest(
-            f"{address} has the history of another cluster; nothing was done. Move its directory "
-            f"aside, and start it with an empty one, and with the cluster's secret or --join"
-        )
+        raise _of_another_cluster(address)
+
+
+def _of_another_cluster(address: Address) -> BadRequest:
+    return BadRequest(
+        f"{address} has the history of another cluster; nothing was done. Move its directory "
+        f"aside, and start it with an empty one, and with the cluster's secret or --join"
+    )
 
 
 def _revoke_former_keys(
@@ -274,8 +299,7 @@ def _add(requester: Requester, address: Address, deadline: Deadline, report: Pro
             f"it there with 'node --join'"
         ) from error
     node = str(status.get("node"))
-    _, leading = leader_soon(requester, deadline)
-    _require_same_cluster(address, status, leading)
+    status, leading = _status_as_new_member(requester, address, status, deadline)
     if all(one.node != node for one in _members(leading)):
         noticing = deadline.within(NOTICE_S)
         while not (status.get("joining") or status.get("history", "") is not None or noticing.over):

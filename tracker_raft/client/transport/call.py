@@ -21,6 +21,7 @@ from tracker_raft.errors import (
     Forbidden,
     LocalError,
     NoTracker,
+    OtherFounding,
     OutcomeUnknown,
     P2PError,
     Unavailable,
@@ -198,6 +199,11 @@ class Call:
         self.declined.pop(address, None)
         self.declined[address] = Forbidden(f"{address} {what}; nothing was done")
 
+    def note_other_founding(self, address: Address, what: str, remedies: str) -> None:
+        """Record that a tracker is not of the cluster that this client knows."""
+        self.happened[address] = what
+        self.declined[address] = OtherFounding(remedies)
+
     def _note_sent(self, sent: bool) -> None:
         """Record that the operation may have run, if it was ``sent``. That matters only for writes
         in a session, because other operations may be repeated freely."""
@@ -238,10 +244,16 @@ class Call:
         nothing = f"{op} did not happen" if self.session or self.first_for else op
         if ended:
             return LocalError(f"{nothing}: {ended}; no answer {text}")
+        strangers = [one for one in self.declined.values() if isinstance(one, OtherFounding)]
         for error in reversed(self.declined.values()):
-            if isinstance(error, Unavailable):
+            if isinstance(error, Unavailable) and error not in strangers:
                 text = f"{nothing}: no tracker could serve it {text}"
                 return type(error)(text, retry_after_s=error.retry_after_s)
+        if strangers:
+            remedies = strangers[0].message
+            return OtherFounding(
+                f"{nothing}: no tracker of its cluster answered {text}. {remedies}"
+            )
         if is_late:
             return NoTracker(f"{nothing}: the time ran out; no answer {text}")
         return NoTracker(f"{nothing}: no tracker answered {text}")

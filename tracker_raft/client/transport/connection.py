@@ -13,6 +13,7 @@ Rules
 * A silent tracker is sent a ``ping``, to which a live one replies at once even under load
   (:mod:`.liveness`). Without a reply the connection is *doubted* until its next byte. The caller
   moves on, long before its deadline, and takes the patient callers with it.
+* Nothing that a tracker of another founding sends is used: its statement ends the connection.
 * :class:`ConnectionLost` says whether the whole request was sent. If not, the tracker cannot have
   run it.
 
@@ -38,7 +39,9 @@ from tracker_raft.client.transport.stream import RECEIVE_BYTES, Stream
 from tracker_raft.client.transport.traffic import BULKY_BYTES, CLOGGED_S, Traffic
 from tracker_raft.config import ELECTION_TIMEOUT_MIN_S, PROTOCOL_VERSION, Address
 from tracker_raft.errors import BadRequest, TooLarge
-from tracker_raft.protocol import wire
+from tracker_raft.identity.known_founding import KnownFounding
+from tracker_raft.protocol import founding, wire
+from tracker_raft.protocol.founding import Founding
 from tracker_raft.support.lateness import PATIENCE_S
 from tracker_raft.support.output import log_format
 from tracker_raft.support.system import real_time as time
@@ -58,7 +61,7 @@ HELLO: wire.Message = {
     "id": 0,
     "op": "hello",
     "protocol": PROTOCOL_VERSION,
-    "features": ["members", "wide_tags"],
+    "features": ["members", "wide_tags", founding.FEATURE],
 }
 _FRAME_ERRORS: Final = BadRequest.code, TooLarge.code
 
@@ -80,6 +83,10 @@ class Clogged(ConnectionLost):
 
 class Recalled(ConnectionLost):
     """A long poll has left its tracker, because the client has moved to another one."""
+
+
+def _other_founding(remedies: str, _stale: bool) -> ConnectionLost:
+    return ConnectionLost("is of another founding than this client knows", remedies=remedies)
 
 
 class _Request:
@@ -116,6 +123,7 @@ class TrackerConnection:
         on_hello: Callable[[wire.Message], None],
         round_trip_s: float = 0.0,
         clock: Clock = time.monotonic,
+        known: KnownFounding | None = None,
     ) -> None:
         """Take over the connected ``sock``. ``round_trip_s`` is the time that it took to connect.
         Raises :class:`OSError`."""
@@ -145,6 +153,9 @@ class TrackerConnection:
         self._frame_bytes_max = frame_bytes_max
         self._decoder = wire.FrameDecoder(frame_bytes_max)
         self._on_hello = on_hello
+        self._known = known or KnownFounding()
+        self._expected = self._known.id
+        """The founding in the hello. A tracker of another one runs no request."""
         self._log = wire_log()
         self._lock = threading.RLock()  # a signal handler may cancel a call, or close the client
         self._waiting: dict[int, _Request] = {}
@@ -197,7 +208,7 @@ class TrackerConnection:
         finally:
             is_sent = self._leave(request)
         if isinstance(outcome := request.outcome, ConnectionLost):
-            outcome.sent = is_sent
+            outcome.sent = is_sent and not (outcome.remedies and self._expected)
             raise outcome
         assert outcome is not None
         return outcome
@@ -283,8 +294,9 @@ class TrackerConnection:
             if len(data) >= BULKY_BYTES and request.traffic is Traffic.SMALL:
                 request.traffic = Traffic.BULKY
             if not self._stream.queued:
-                data = wire.encode(HELLO, self._frame_bytes_max) + data
-                self._show("<-", HELLO)
+                hello = HELLO | {founding.FEATURE: self._expected} if self._expected else HELLO
+                data = wire.encode(hello, self._frame_bytes_max) + data
+                self._show("<-", hello)
             self._show("<-", message)
             self._waiting[number] = request
             request.end = self._stream.queue(data)
@@ -465,11 +477,20 @@ class TrackerConnection:
         self._pinged_s, self.is_doubted = None, False
         try:
             for message in self._decoder.feed(data):
+                if not message.get("id") and self._is_of_other_founding(message):
+                    self._lose(partial(_other_founding, self._known.remedies))
+                    break
                 self._dispatch(message, self._reader if is_reader else None)
         except BadRequest as error:
             what = f"sent an invalid reply ({error})"
             self._lose(lambda _: ConnectionLost(what))
         self._arriving_s = min(self._arriving_s, now_s) if self._decoder.begun else math.inf
+
+    def _is_of_other_founding(self, message: wire.Message) -> bool:
+        """Check the founding, if this hello or notification states one."""
+        said = message.get("ok", message)
+        stated = Founding.from_wire(said.get(founding.FEATURE)) if isinstance(said, dict) else None
+        return stated is not None and not self._known.accepts(stated)
 
     def _dispatch(self, message: wire.Message, awake: _Request | None) -> None:
         """Process a reply, the hello, or a notification of new members."""

@@ -23,6 +23,7 @@ from tracker_raft.client.transport.deadline import Clock, Deadline
 from tracker_raft.client.transport.dial import ConnectionLost, TlsClient, dial
 from tracker_raft.client.transport.rotation import Rotation
 from tracker_raft.config import Address, ClientConfig
+from tracker_raft.identity.known_founding import KnownFounding
 from tracker_raft.support.system.cancel import Cancel
 
 SURPLUS_S: Final = 5.0
@@ -48,13 +49,19 @@ class Connections:
     """Opens, shares and closes the connections of a client. Thread-safe."""
 
     def __init__(
-        self, config: ClientConfig, rotation: Rotation, clock: Clock, tls: TlsClient | None = None
+        self,
+        config: ClientConfig,
+        rotation: Rotation,
+        clock: Clock,
+        tls: TlsClient | None = None,
+        founding: KnownFounding | None = None,
     ) -> None:
         """Begin without connections. If ``tls`` is None, they will not use TLS."""
         self._config = config
         self._rotation = rotation
         self._clock = clock
         self._tls = tls
+        self._founding = founding
         self._lock = threading.RLock()
         self._open: dict[ConnectionKey, TrackerConnection] = {}
         self._retired: list[TrackerConnection] = []
@@ -117,9 +124,12 @@ class Connections:
     ) -> TrackerConnection:
         address, most = key.address, self._config.frame_bytes_max
         sock, round_trip_s = dial(address, deadline, self._tls, handshake_s, accept_s)
+        known = self._founding
+        if known is not None and not known.id and address not in self._rotation.addresses:
+            known = None  # a tracker that was asked by its address may be of any cluster
         try:
             made = TrackerConnection(
-                address, sock, most, self._rotation.notified, round_trip_s, self._clock
+                address, sock, most, self._rotation.notified, round_trip_s, self._clock, known
             )
         except OSError as error:
             sock.close()

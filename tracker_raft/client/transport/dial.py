@@ -56,8 +56,11 @@ class ConnectionLost(Exception):
         outdated: bool = False,
         unreached: bool = False,
         dates: str = "",
+        remedies: str = "",
     ) -> None:
         super().__init__(what)
+        self.remedies = remedies
+        """What the user can do, if the tracker is of another founding. Otherwise it is empty."""
         self.dates = dates
         """What happened, without advice, if the dates of a certificate were refused. A wrong clock
         may be the cause then."""
@@ -160,10 +163,13 @@ def _connect(address: Address, deadline: Deadline, accept_s: float = math.inf) -
 class TlsClient:
     """Starts TLS with trackers. Thread-safe."""
 
+    own: Credentials | None = None
+    """The identity whose founding trackers must have."""
+
     def __init__(self, credentials: Credentials) -> None:
         """Load the TLS context of ``credentials``. Raises the errors of
         :meth:`Credentials.client`."""
-        self._credentials = credentials
+        self.own = self._credentials = credentials
         self.context()
 
     def context(self) -> ssl.SSLContext:
@@ -217,9 +223,10 @@ class PinnedTls(TlsClient):
     """A TLS client without a certificate of its own, which accepts only trackers certified by the
     given authorities."""
 
-    def __init__(self, *authorities: bytes) -> None:
+    def __init__(self, *authorities: bytes, own: Credentials | None = None) -> None:
         """Trust only ``authorities``, which are DER certificates. PEM is not used, because further
         certificates could hide in it."""
+        self.own = own
         self._context = client_context()
         self._context.set_alpn_protocols([RAFT_PROTOCOL])
         trust_in(self._context, authorities)

@@ -24,6 +24,7 @@ Steps of a call
    session_expired                        not run by this attempt. Retried once in a new session
                                           if no attempt before may have run, else OutcomeUnknown
    unsupported, in reply to the hello     not run; next tracker; raised if all reply so
+   the tracker is of another founding     not run; next tracker; counts for the breaker
    a certificate is refused               not run; next tracker; raised if all refuse. It is
                                           renewed if it has ended, or its authority was replaced
    =====================================  ===================================================
@@ -75,6 +76,7 @@ from tracker_raft.errors import (
     Forbidden,
     LocalError,
     NoTracker,
+    OtherFounding,
     OutcomeUnknown,
     P2PError,
     SessionExpired,
@@ -82,6 +84,7 @@ from tracker_raft.errors import (
     Unsupported,
     from_wire,
 )
+from tracker_raft.identity.known_founding import KnownFounding
 from tracker_raft.protocol import commands, wire
 from tracker_raft.protocol.changes import NOWHERE, place_of
 from tracker_raft.protocol.commands import Level, Operation
@@ -158,6 +161,8 @@ class Requester:
         self.renew: Callable[[Deadline], bool] = lambda deadline: False
         """The callback that renews a certificate which trackers refuse. It returns whether there is
         a new one now, and raises :class:`Unavailable` if no tracker answers."""
+        self.founding = KnownFounding(None if tls is None else tls.own)
+        """The founding that trackers must have."""
         self.newly_saved: Callable[[], Sequence[Address]] = tuple
         """The callback that is asked after each failed dial. It returns the addresses that replace
         the given ones, or none."""
@@ -234,7 +239,8 @@ class Requester:
         attempt_s: float | None = None,
         silence_s: float | None = None,
     ) -> Reply:
-        """Send ``operation`` to this tracker only, once, even if its breaker is open.
+        """Send ``operation`` to this tracker only, once, even if its breaker is open. It is sent
+        again only after a refused certificate was renewed.
 
         Raises :class:`NoTracker` without a reply within ``attempt_s`` (None:
         ``attempt_timeout_s``). No other tracker answers in its place, so a silent one gets all of
@@ -243,11 +249,13 @@ class Requester:
         self._check_usable()
         silence_s = silence_s or attempt_s or self._config.attempt_timeout_s
         call = Call(operation, deadline, attempt_s=attempt_s, silence_s=silence_s)
-        try:
-            return self._ask_once(address, call)
-        except P2PError as error:
-            error.request = call.request
-            raise
+        while True:
+            try:
+                return self._ask_once(address, call)
+            except P2PError as error:
+                if not self._mends_certificate(call, error):
+                    error.request = call.request
+                    raise
 
     def pause(self, seconds: float) -> None:
         """Sleep for ``seconds``. Raises :class:`LocalError` when closed or interrupted."""
@@ -367,6 +375,8 @@ class Requester:
             answer = self._exchange(address, call, may_fail_over=False)
         except ConnectionLost as lost:
             call.note_lost(address, str(lost), sent=lost.sent)
+            if lost.remedies:
+                call.note_other_founding(address, str(lost), lost.remedies)
             raise call.failure((address,), self._ended()) from lost
         finally:
             if address not in self.rotation.addresses:
@@ -376,6 +386,15 @@ class Requester:
         if "ok" in answer:
             return self._reply(address, call, answer)
         raise from_wire(answer)
+
+    def _mends_certificate(self, call: Call, error: P2PError) -> bool:
+        """Return whether ``error`` of :meth:`ask` refuses only this connection or its certificate,
+        and renew that. The request has not run then."""
+        if call.attempts > RENEWALS_MAX or self._ended():
+            return False
+        if isinstance(lost := error.__cause__, ConnectionLost):
+            return lost.outdated and bool(self._renew_for(call)) and call.renewals > 0
+        return error.message.endswith(CONNECT_AGAIN)
 
     # -- one attempt: the request ------------------------------------------------------------------
 
@@ -512,6 +531,9 @@ class Requester:
         error = from_wire(answer)
         if answer.get("id") == 0 and error.message.startswith(NO_HELLO):
             error = Busy(error.message)
+        if isinstance(error, OtherFounding):
+            self._note_stranger(choice, call, f"answered: {error.message}")
+            return None
         if isinstance(error, OutcomeUnknown):
             call.overruns[choice.address] += 1
         if isinstance(error, Unavailable | OutcomeUnknown):
@@ -582,6 +604,15 @@ class Requester:
             call.note_forbidden(choice.address, str(lost))
         else:
             call.note_lost(choice.address, str(lost), sent=lost.sent)
+        if lost.remedies:
+            self._note_stranger(choice, call, str(lost))
+        else:
+            self.rotation.failed(choice, self._clock())
+
+    def _note_stranger(self, choice: Choice, call: Call, what: str) -> None:
+        """Treat a tracker of another founding as one that is down."""
+        call.note_other_founding(choice.address, what, self.founding.remedies)
+        self._pacing.dial_failed(choice.address, what, self._clock())
         self.rotation.failed(choice, self._clock())
 
     def _with_clock(self, address: Address, call: Call, lost: ConnectionLost) -> ConnectionLost:
@@ -703,11 +734,14 @@ class Requester:
             # writes would get the replies to the parent's writes.
             self._connections.abandon()
             self.rotation = self.rotation.after_fork()
+            self.founding.after_fork()
             self._start_afresh()
 
     def _start_afresh(self) -> None:
         self._pid = os.getpid()
-        self._connections = Connections(self._config, self.rotation, self._clock, self._tls)
+        self._connections = Connections(
+            self._config, self.rotation, self._clock, self._tls, self.founding
+        )
         self._pacing = Pacing(self._random)
         self._session = None
         self._has_warned = False  # whether the present outage of the trackers was logged

@@ -81,6 +81,8 @@ class Rotation:
         self._answered = False
         self._index = 0
         """Log index of the newest list of members."""
+        self.is_open = False
+        """Whether the last tracker that sent a hello serves every user of its machine."""
         self.on_hello: Callable[[Mapping[str, Any]], None] = lambda hello: None
         """The callback that gets the tracker's hello on each connection."""
         self.on_learned: Callable[[list[Address]], None] = lambda addresses: None
@@ -200,6 +202,7 @@ class Rotation:
         """Learn tracker addresses from a hello, or from a notification of new members."""
         announced = message.get("ok")
         if isinstance(announced, dict):
+            self.is_open = not announced.get("private")
             self.on_hello(announced)
             self._announced(announced.get("trackers"), announced.get("members", 0))
         else:

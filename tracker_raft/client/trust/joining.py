@@ -44,7 +44,7 @@ from tracker_raft.errors import (
     P2PError,
     Unavailable,
 )
-from tracker_raft.identity import credentials, signer_trust
+from tracker_raft.identity import credentials, known_founding, signer_trust
 from tracker_raft.identity.credentials import Credentials, Trust
 from tracker_raft.identity.join_line import ADDRESSES_MAX, JoinLine
 from tracker_raft.identity.locking import locked
@@ -149,7 +149,7 @@ def restore_key(line: JoinLine, own: Credentials, deadline_s: float = JOIN_S) ->
         _check_dates(own)
         return Joined.RENEWED
     key = credentials.read(own.directory / credentials.KEY)
-    files, _ = _admit(line, key, own.principal.name, False, Deadline(deadline_s))
+    files, *_ = _admit(line, key, own.principal.name, False, Deadline(deadline_s))
     own.renewed(files[credentials.CERTIFICATE], {trust: files[trust] for trust in Trust})
     own.keep_trackers(files[credentials.ADDRESSES].decode().split())
     _check_dates(own)
@@ -188,20 +188,22 @@ def join_cluster(
     name: str,
     *,
     tracker: bool = False,
+    chooses: bool = False,
     deadline_s: float = JOIN_S,
 ) -> Credentials:
     """Join with ``line`` as ``name``, and replace ``directory`` by one with the new credentials.
 
-    With ``tracker``, join as a tracker and not as a client. Raises :class:`Forbidden` if the token
+    With ``tracker``, join as a tracker and not as a client. ``chooses`` says that the user wants
+    this cluster, whichever founding the machine has known. Raises :class:`Forbidden` if the token
     is for the other kind or is not valid any more, or if its trackers belong to another cluster.
     Raises :class:`NoTracker` if none answers. The same call may then be repeated.
     """
     with locked(directory):
-        return _enroll(line, directory, name, tracker, Deadline(deadline_s))
+        return _enroll(line, directory, name, tracker, chooses, Deadline(deadline_s))
 
 
 def _enroll(
-    line: JoinLine, directory: Path, name: str, tracker: bool, deadline: Deadline
+    line: JoinLine, directory: Path, name: str, tracker: bool, chooses: bool, deadline: Deadline
 ) -> Credentials:
     # Imported here: it is slow, and only joining needs it.
     with LATE_IMPORT:
@@ -212,7 +214,9 @@ def _enroll(
     else:
         key = new_key()
         credentials.write(kept, key)
-    files, reply = _admit(line, key, name, tracker, deadline)
+    files, reply, founding = _admit(line, key, name, tracker, deadline)
+    if founding:
+        files[known_founding.FILE_NAME] = known_founding.KeptFounding(founding, chooses).file
     if line.trust is not signer_trust.SignerTrust.PINNED:
         files[signer_trust.FILE_NAME] = line.trust.file
     if tracker and reply.body.get("offered") is True:
@@ -226,8 +230,9 @@ def _enroll(
 
 def _admit(
     line: JoinLine, key: bytes, name: str, tracker: bool, deadline: Deadline
-) -> tuple[dict[str, bytes], Reply]:
-    """Use ``line`` for ``key``. Return the files of the new credentials, and the reply."""
+) -> tuple[dict[str, bytes], Reply, int]:
+    """Use ``line`` for ``key``. Return the files of the new credentials, the reply, and the id of
+    the cluster's founding."""
     with LATE_IMPORT:
         from tracker_raft.identity.authority import request_for  # as in _enroll
     config = ClientConfig()
@@ -241,7 +246,7 @@ def _admit(
     finally:
         requester.close()
     files = read_reply(operation, reply, lambda body: _files_of(body, line.trackers))
-    return files, reply
+    return files, reply, requester.founding.id
 
 
 def join_as_tracker(

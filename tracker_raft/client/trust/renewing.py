@@ -182,7 +182,7 @@ def renew_by_key(
 ) -> None:
     """Renew over a connection without a certificate. Raises :class:`Forbidden` if the key is
     revoked or unknown, or if the trackers belong to another cluster."""
-    pinned = PinnedTls(*own.authorities(Trust.TRACKERS))
+    pinned = PinnedTls(*own.authorities(Trust.TRACKERS), own=own)
     requester = Requester(trackers, config, random.Random(), clock, pinned)
     try:
         _renew(own, requester, deadline)

@@ -35,8 +35,8 @@ def join(line: str, *, name: str | None = None, replace: bool = False) -> Creden
     Args:
         line: The join token. It may be quoted or wrapped, as after pasting.
         name: Your name in the cluster. None means user and host. A name in the token wins.
-        replace: Replace this user's certificate: for another cluster or role, or after a
-            revocation.
+        replace: Replace this user's certificate: for another cluster or role, after a
+            revocation, or for a cluster that was founded again.
 
     Returns:
         The user's :class:`Credentials`.
@@ -68,7 +68,7 @@ def join_as_user(line: JoinLine, name: str | None, replace: bool) -> tuple[Crede
     restored = None if replace else _restored(line)
     with if_unwritable("set XDG_CONFIG_HOME to a writable directory, also for later commands"):
         if replace:
-            joined, how = join_cluster(line, place, name), Joined.NEW
+            joined, how = join_cluster(line, place, name, chooses=True), Joined.NEW
         else:
             joined, how = restored or ensure_joined(line, place, name)
     if how is Joined.ALREADY and follow_line(line, joined):

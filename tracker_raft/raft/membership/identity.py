@@ -50,6 +50,10 @@ class NodeHello:
     """The address at which other trackers reach the sender, as the sender reports it."""
     history: History | None = None
     """The sender's statement about its history. An older release makes none."""
+    leads: bool = False
+    """Whether the sender is the leader of its cluster."""
+    founding: int = 0
+    """The id of the founding of the sender's cluster, or 0 if it knows none."""
 
     def to_wire(self, cluster: str) -> Message:
         return {
@@ -68,6 +72,8 @@ class NodeHello:
             "joining": self.joining,
             "raft": self.raft,
             "history": None if self.history is None else self.history.to_wire(),
+            "leads": self.leads,
+            "founding": self.founding,
         }
 
     @classmethod
@@ -108,10 +114,12 @@ class NodeHello:
         for place in (endpoint, raft):
             if place:
                 Address.logged(place)
-        flags = message.get("probe", False), message.get("joining", False)
+        flags = [message.get(key, False) for key in ("probe", "joining", "leads")]
         if not all(type(flag) is bool for flag in flags):
             raise BadRequest("hello with a flag that is neither true nor false")
-        probe, joining = flags
+        probe, joining, leads = flags
+        if type(founding := message.get("founding", 0)) is not int:
+            raise BadRequest("hello with a malformed founding")
         history = message.get("history")
         return cls(
             *(node, boot, endpoint, storage_id, members, probe),
@@ -121,6 +129,8 @@ class NodeHello:
             joining=joining,
             raft=raft,
             history=None if history is None else History.from_wire(history),
+            leads=leads,
+            founding=founding,
         )
 
 

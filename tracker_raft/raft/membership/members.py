@@ -29,12 +29,13 @@ Whom a node believes (``docs/internals/architecture.md`` has the argument)
 * A node that waits to join has no configuration. It trusts the nodes that its settings name and
   that answer at their addresses there (:mod:`tracker_raft.raft.transport.links`). It accepts a
   configuration that has its own storage id and is sealed by one of them, or that is shown at such
-  an address. With a secret it also votes for them, because they may be founding the cluster.
+  an address. With a secret it also votes for them, because they may be founding the cluster, and
+  it treats a caller with a history as if its settings named that.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Container, Mapping
 from dataclasses import replace
 
 from tracker_raft.config import NodeConfig
@@ -117,6 +118,13 @@ class AllowedNodes:
         """Return whether ``node`` with ``storage_id`` is a member in a newer configuration that
         another node showed."""
         return any(one.member(node, storage_id) is not None for one in self.shown)
+
+    def outdates_list(self, hello: NodeHello, listed: Container[str]) -> bool:
+        """Whether this node waits with a secret, and ``hello`` is of a cluster that exists although
+        the node's list of members does not name the sender."""
+        has_history = hello.history is not None and hello.history.firm
+        is_unlisted = hello.node != self.node and hello.node not in listed
+        return self.joining and self.by_secret and has_history and is_unlisted
 
     def judge(self, hello: NodeHello) -> Refusal | None:
         """Return why the node that sent ``hello`` must not be linked, or None. The caller still

@@ -25,6 +25,7 @@ class Cause(StrEnum):
     OTHER_NAME = "other name"
     OTHER_AUTHORITY = "other authority"
     REVOKED = "revoked"
+    OTHER_USER = "other user"
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,7 +13,7 @@ from operator import attrgetter
 
 from tracker_raft.config import NodeConfig
 from tracker_raft.machine import Applied, Outcome, bound
-from tracker_raft.protocol import wire
+from tracker_raft.protocol import founding, wire
 from tracker_raft.protocol.entries import pack_entry, pack_operation
 from tracker_raft.raft.election.transfer import LeadershipTransfer
 from tracker_raft.raft.engine.engine import FAIL_REASON, Engine, Role
@@ -79,6 +79,7 @@ class Proposals:
         )
         self.commits = Histogram()
         """Durations from proposing an entry to applying it."""
+        self._node = config.node
         self._engine = engine
         self._links = links
         self._host = host
@@ -214,13 +215,16 @@ class Proposals:
 
     def _raise_version(self, version: int, stamp_ms: int) -> None:
         """Raise the cluster version as far as the software of all members allows; not while one is
-        away."""
+        away. The same entry gives the cluster the id of its founding, if it has none."""
         links = self._links
         goal = min([NEWEST, *(links.newest_version(node) for node in self._engine.members)])
         if goal > version:
             self._raising = True
             log.info("raises the cluster from version %d to %d", version, goal)
-            operation = pack_operation(0, 0, 0, {"op": RAISE_VERSION, "version": goal})
+            fields = {"op": RAISE_VERSION, "version": goal}
+            if goal >= founding.SINCE:
+                fields["founding"] = founding.new_id(links.identity(self._node).storage_id)
+            operation = pack_operation(0, 0, 0, fields)
             self._engine.propose(pack_entry(stamp_ms, [operation]), self._raised)
 
     def _raised(self, result: tuple[int, Applied] | None, reason: int) -> None:

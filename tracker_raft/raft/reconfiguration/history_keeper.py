@@ -8,6 +8,7 @@ become a follower. But it can neither lead nor get the vote of a node with anoth
 from __future__ import annotations
 
 import logging
+from collections.abc import Callable
 from dataclasses import replace
 
 from tracker_raft.config import NodeConfig
@@ -20,10 +21,16 @@ from tracker_raft.raft.membership.configuration import (
     bootstrap_configuration,
 )
 from tracker_raft.raft.membership.history import History, digest
+from tracker_raft.raft.membership.identity import NodeHello
 from tracker_raft.raft.membership.members import Membership
 from tracker_raft.raft.membership.stored_history import StoredHistory
 
 log = logging.getLogger(__name__)
+
+MEMBERS_WAIT_S = 3.0
+"""How long a tracker whose list names only itself waits for the members of an existing cluster,
+before it founds one. They dial a missing member twice a second."""
+AGAIN_S = 0.05
 
 
 class HistoryKeeper:
@@ -38,9 +45,13 @@ class HistoryKeeper:
         journal: SegmentJournal,
         links: Links,
         stored: StoredHistory | None,
+        now: Callable[[], float],
     ) -> None:
         self._node = config.node
-        self._listed = config.members if config.by_secret else ()
+        self._listed = config.members if config.by_secret and config.may_found else ()
+        """The members with which this node would found a cluster."""
+        self._now = now
+        self._founds_at_s = now() + (MEMBERS_WAIT_S if len(self._listed) == 1 else 0.0)
         self._membership = membership
         self._engine = engine
         self._journal = journal
@@ -61,6 +72,15 @@ class HistoryKeeper:
     def link_up(self, node: str) -> None:
         if not self._state(self._membership.history):  # it may have changed since the hello
             self._tell(node)
+
+    def called_by(self, hello: NodeHello) -> None:
+        """Found no cluster if ``hello``, of a tracker with the same secret, shows that one exists
+        and has grown beyond this node's list."""
+        listed = [one.node for one in self._listed]
+        if listed and self._membership.allowed().outdates_list(hello, listed):
+            log.info("founds no cluster, because %s is a member of one", hello.node)
+            self._listed = ()
+            self._state(self._membership.history)
 
     def received(self, node: str, message: Message) -> bool:
         """Handle a new statement of ``node``, or return False for any other message. Raises
@@ -93,8 +113,14 @@ class HistoryKeeper:
         own = self._membership.history
         if self._engine.raftCommitIndex > self._first_commit:
             self._settle(own.mark)
-        elif own.founds and own.founds[0] == self._node and self._have_all_met(own.founds):
+        elif own.founds[:1] == (self._node,) and self._may_found(own.founds):
             self._found()
+
+    def deadline_s(self) -> float | None:
+        """When this node founds a cluster alone, if it still waits for that."""
+        if len(self._membership.history.founds) != 1:
+            return None
+        return max(self._founds_at_s, self._now() + AGAIN_S)
 
     def _settle(self, mark: str) -> None:
         self.is_open = False
@@ -107,7 +133,9 @@ class HistoryKeeper:
 
     # -- founding with a secret --------------------------------------------------------------------
 
-    def _have_all_met(self, listed: tuple[str, ...]) -> bool:
+    def _may_found(self, listed: tuple[str, ...]) -> bool:
+        if self._now() < self._founds_at_s:
+            return False
         others = (self._links.history_of(node) for node in listed if node != self._node)
         return all(other is not None and other.founds == listed for other in others)
 

@@ -5,6 +5,7 @@ directory has a history. After that they only give addresses:
 
 * A founder stays a founder, also with a join token.
 * A tracker that has joined stays one, also without its token.
+* An empty tracker that may not found a cluster waits to be added.
 * A tracker that is its cluster's only voter refuses a longer list, because the listed trackers
   would found a cluster without its log. With a secret they wait to be added, so it starts.
 """
@@ -73,7 +74,8 @@ class StoredMembers:
         """Return ``config`` as the directory demands it. Raises :class:`LocalError` for options
         that would lose its data."""
         if not self.is_used:
-            waits = config.joining or (config.by_secret and self._loaded.snapshot is None)
+            is_empty = self._loaded.snapshot is None
+            waits = config.joining or (is_empty and (config.by_secret or not config.may_found))
             return replace(config, joining=True) if waits else self._as_founder(config)
         self._check_options(config)
         is_founder = self.origin is Origin.FOUNDER

@@ -9,6 +9,7 @@ import asyncio
 import logging
 import ssl
 from collections.abc import Callable, Collection
+from contextlib import suppress
 from dataclasses import replace
 from typing import Protocol
 
@@ -23,6 +24,7 @@ from tracker_raft.raft.transport.probes import ProbeHost
 from tracker_raft.support.boundary import Boundary
 from tracker_raft.support.net import tcp
 from tracker_raft.support.net.admission import ConnectionSlot
+from tracker_raft.support.net.local_users import for_other_user
 from tracker_raft.support.net.raft_port import CLIENT_PORT_KEY
 from tracker_raft.support.output.rare_log import RareLog
 
@@ -75,9 +77,14 @@ class LinkHost(ProbeHost, Protocol):
     on_authorities: Callable[[Message], None]
     """The callback that takes the keys of new certificate authorities from a linked tracker."""
 
+    hello: Callable[[], NodeHello]
+    """The callback that returns the hello for a new link."""
+
     on_ping: Callable[[str, Message], None]
     """The callback that takes the pings of linked trackers."""
 
+    def called_by(self, hello: NodeHello) -> None: ...
+    def is_known(self, hello: NodeHello) -> bool: ...
     def judge(self, hello: NodeHello, *, dialled: bool = False) -> Refusal | None: ...
     def linked(self, node: str) -> bool: ...
     def gives_way(self, hello: NodeHello, *, dialled: bool) -> bool: ...
@@ -148,7 +155,7 @@ class TrackerLink(asyncio.BufferedProtocol):
             self._send_hello()
 
     def _send_hello(self) -> None:
-        me, to = self.links.me, self.hello
+        me, to = self.links.hello(), self.hello
         if to is not None and to.probe and not to.joining:
             me = replace(me, storage_id=NOT_SAID)  # a probe may come from any node
         self.send(me.to_wire(self.links.config.cluster))
@@ -215,11 +222,21 @@ class TrackerLink(asyncio.BufferedProtocol):
                 hello = NodeHello.from_wire(message, self.links.config.cluster)
             except OtherCluster as error:
                 self.tell_refused(Refusal(error.message, cause=Cause.OTHER_NAME))
+                self._note_caller(message)
                 self._ignore_more(error.message)
             else:
                 self._hello_received(hello)
         else:
             raise BadRequest("another message behind a probe")
+
+    def _note_caller(self, message: Message) -> None:
+        """Report a hello that names another cluster, if its certificate is of this one. A restore
+        changes the name."""
+        if self._transport is not None and self.is_secure:
+            with suppress(BadRequest):
+                hello = NodeHello.from_wire(message, str(message.get("cluster")))
+                self.links.tls.require(self._transport, hello.node)
+                self.links.called_by(hello)
 
     def _acknowledge_now(self) -> None:
         if self._transport is not None:
@@ -247,6 +264,13 @@ class TrackerLink(asyncio.BufferedProtocol):
             self.tell_refused(Refusal(error.message, cause=Cause.REVOKED))
             self._ignore_more(error.message)
             return
+        if self.place is not None and self.place.other_user and not self.links.is_known(hello):
+            reason = for_other_user("tracker", self.place.other_user)
+            self.tell_refused(Refusal(reason, cause=Cause.OTHER_USER))
+            self._ignore_more(reason)
+            return
+        if self.is_secure:
+            self.links.called_by(hello)
         if (refusal := self.links.judge(hello, dialled=self.expected is not None)) is not None:
             self._refuse(hello, refusal)
             return

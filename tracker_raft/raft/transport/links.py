@@ -130,6 +130,11 @@ class TcpLinks:
         """The callback that takes the pings of linked trackers."""
         self.on_refused: Callable[[str, HeardRefusal], None] = lambda node, refusal: None
         """The callback that takes each lasting refusal of this node. Refusals are repeated."""
+        self.on_called: Callable[[NodeHello], None] = lambda hello: None
+        """The callback that takes the hello of each tracker that has shown its certificate, even if
+        that is refused then."""
+        self.hello: Callable[[], NodeHello] = lambda: self.me
+        """The callback that returns the hello for a new link."""
         self._update_trusted()
         self._port = RaftPort(config, lambda place: TrackerLink(self, None, place), self.tls)
 
@@ -370,6 +375,22 @@ class TcpLinks:
             if said := self.pings(node):
                 link.send({**said, "type": "ping"})
                 link.flush()
+
+    def called_by(self, hello: NodeHello) -> None:
+        """Take the hello of a tracker that has shown its certificate. One that shows a list to be
+        outdated is dialled from now on, as if the list named it."""
+        if self.allowed.outdates_list(hello, self._settings):
+            with contextlib.suppress(BadRequest):
+                self._settings[hello.node] = Address.parse(hello.raft)
+                self.allow(self.allowed)
+        self.on_called(hello)
+
+    def is_known(self, hello: NodeHello) -> bool:
+        """Whether the directory or the log of this node has the sender's storage id."""
+        member = self.allowed.member(hello.node)
+        logged = "" if member is None else member.storage_id
+        is_met = hello.storage_id == (logged or self._known.storage_ids.get(hello.node))
+        return is_met or self.allowed.is_shown(hello.node, hello.storage_id)
 
     def judge(self, hello: NodeHello, *, dialled: bool = False) -> Refusal | None:
         """Return why the node that sent ``hello`` must not be linked, or None. Remember the storage

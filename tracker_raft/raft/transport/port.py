@@ -62,6 +62,7 @@ class RaftPort:
             says=partial(refusal, config.client_advertised.port),
             tls=tls.accept,
             clear=tls.accepts_clear,
+            is_private=config.is_private,
         )
 
     async def listen(self) -> None:

@@ -107,7 +107,8 @@ class Acceptor:
 
     ``says`` encodes a refusal; if it returns no bytes, the connection is just closed. ``tls``
     returns the context for a connection that begins TLS, or None to refuse it. ``clear`` says
-    whether connections without TLS are accepted.
+    whether connections without TLS are accepted. With ``is_private``, their slots name a caller who
+    is another user of this machine.
     """
 
     def __init__(
@@ -119,6 +120,7 @@ class Acceptor:
         says: Callable[[P2PError], bytes] = lambda error: b"",
         tls: Callable[[], ssl.SSLContext | None] = lambda: None,
         clear: Callable[[], bool] = lambda: True,
+        is_private: bool = False,
     ) -> None:
         self.admission = admission
         self.sockets: list[socket.socket] = []
@@ -127,6 +129,7 @@ class Acceptor:
         self._says = says
         self._tls = tls
         self._clear = clear
+        self._is_private = is_private
         self._loop = asyncio.get_running_loop()
         self._waiting: dict[socket.socket, PendingConnection] = {}
         self._ready_to_open: HandshakeQueue[PendingConnection] = HandshakeQueue()
@@ -269,6 +272,8 @@ class Acceptor:
         connection = pending.socket
         del self._waiting[connection]
         try:
+            if self._is_private and not pending.begins_tls:
+                pending.place.other_user = self._local_users.other_user(connection)
             made = self._factory(pending.place)
             if pending.begins_tls and (context := self._tls()) is not None:
                 assert isinstance(made, asyncio.BufferedProtocol)

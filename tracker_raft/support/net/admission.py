@@ -85,7 +85,7 @@ class ConnectionSlot:
     """The slot that one connection takes within a port's limits. Whoever accepts the connection
     sets ``holder``."""
 
-    __slots__ = ("greeted", "holder", "kept", "left", "since_s", "source")
+    __slots__ = ("greeted", "holder", "kept", "left", "other_user", "since_s", "source")
 
     def __init__(self, source: str, since_s: float, holder: Holder, *, kept: bool) -> None:
         self.source = source
@@ -94,6 +94,8 @@ class ConnectionSlot:
         self.kept = kept
         self.greeted = False
         self.left = False
+        self.other_user = ""
+        """The caller, if the port is private and another user calls it without TLS."""
 
     def __repr__(self) -> str:
         state = "left" if self.left else "greeted" if self.greeted else "pending"

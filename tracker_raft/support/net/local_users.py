@@ -3,7 +3,7 @@ what others send each other.
 
 The kernel tells it, not the other side: by ``sock_diag`` of Linux, or else in ``/proc``, as under
 gVisor. It does not for connections that begin in another network namespace, such as those of a
-container. A caller whom it does not name counts as a stranger.
+container.
 """
 
 from __future__ import annotations
@@ -35,6 +35,19 @@ _ANY_COOKIE = b"\xff" * 8
 _WAIT_S = 0.05
 TABLES = Path("/proc/net")
 ROOT = " (user 0)"
+_LOOPBACK = struct.pack("=I", 1)
+"""The index of the loopback device. A question with it also finds a socket that is bound to it."""
+_CLOSED = -1
+"""Stands for the user of a socket that was closed. The kernel gives 0 then."""
+
+
+def for_other_user(what: str, caller: str) -> str:
+    """Return the text with which a private tracker or peer refuses ``caller``."""
+    return (
+        f"this {what} has no identity, so it serves only its own user and root, and not {caller}. "
+        f"To let every user of its machine do everything, start the trackers with --insecure, or "
+        f"with insecure=True in Python. To choose who may connect, give the cluster an identity"
+    )
 
 
 def is_own_user(source: str) -> bool:
@@ -54,7 +67,7 @@ def _user_in_tables(connection: socket.socket) -> int | None:
         for fields in map(str.split, table.read_text(encoding="ascii").splitlines()):
             if fields[1:3] == ends:
                 user, _, inode = map(int, fields[7:10])
-                return user if inode else None  # closed already: then the user is 0
+                return user if inode else _CLOSED
     return None
 
 
@@ -88,6 +101,24 @@ class LocalUsers:
 
     def user_of(self, connection: socket.socket) -> int | None:
         """The user who opened an accepted connection on this machine; None: it is not known."""
+        return None if (user := self._ask(connection)) == _CLOSED else user
+
+    def other_user(self, connection: socket.socket) -> str:
+        """Name the caller of an accepted connection, if that is neither this user nor root. Return
+        empty text if it is, or if the kernel names none.
+
+        Anybody could send a request and hang up before the kernel is asked, so that counts too.
+        """
+        user = self._ask(connection)
+        try:
+            connection.getpeername()
+        except OSError:  # it was reset
+            user = _CLOSED
+        if user in (None, 0, os.geteuid()):
+            return ""
+        return "a caller who has hung up" if user == _CLOSED else f"user {user}"
+
+    def _ask(self, connection: socket.socket) -> int | None:
         kernel = self._kernel
         if kernel is None:
             return _user_in_tables(connection)
@@ -98,7 +129,7 @@ class LocalUsers:
                 for host in (there[0], here[0])
             )
             ports = struct.pack("!HH", there[1], here[1])
-            meant = ports + b"".join(addresses) + bytes(4) + _ANY_COOKIE
+            meant = ports + b"".join(addresses) + _LOOPBACK + _ANY_COOKIE
             wanted = _WANTED.pack(connection.family, socket.IPPROTO_TCP, 0, 0xFFFFFFFF) + meant
             size = _HEADER.size + len(wanted)
             kernel.send(_HEADER.pack(size, _BY_FAMILY, _REQUEST, 0, 0) + wanted)
@@ -111,7 +142,7 @@ class LocalUsers:
         if _HEADER.unpack_from(reply)[1] != _BY_FAMILY:
             return None
         user, inode = _OWNER.unpack_from(reply, _OWNER_AT)
-        return int(user) if inode else None  # closed already: then the user is 0
+        return int(user) if inode else _CLOSED
 
     def is_own(self, connection: socket.socket) -> bool:
         """Whether a process of this user opened an accepted connection on this machine."""
