@@ -36,14 +36,22 @@ from tracker_raft import (
 
 
 class Instance:
-    def __init__(self, me: str, listen: str, members: dict[str, str], secret: str) -> None:
+    def __init__(
+        self, me: str, listen: str, members: dict[str, str], secret: str, found: bool = True
+    ) -> None:
         self.files = Path(me, "files").absolute()
         self.kept: dict[bytes, Fetched] = {}
         self.locks: dict[bytes, threading.Lock] = {}
         self.closing = threading.Event()
         data_dir = Path(me, "tracker")
         self.node = TrackerNode(
-            me, data_dir=data_dir, listen=listen, members=members, secret=secret, http="off"
+            me,
+            data_dir=data_dir,
+            listen=listen,
+            members=members,
+            secret=secret,
+            found=found,
+            http="off",
         ).start()
         self.client = self.node.client
         self.peer = Peer(self.node)
@@ -138,9 +146,9 @@ class Handler(BaseHTTPRequestHandler):
 def main(me: str, config_file: str) -> None:
     config = json.loads(Path(config_file).read_text())
     address, port = config["web"][me].rsplit(":", 1)
-    secret = os.environ["SERVICE_SECRET"]
+    secret, found = os.environ["SERVICE_SECRET"], config.get("found", True)
     with (
-        closing(Instance(me, config["listen"][me], config["members"], secret)) as instance,
+        closing(Instance(me, config["listen"][me], config["members"], secret, found)) as instance,
         ThreadingHTTPServer((address, int(port)), Handler) as web,
     ):
         Handler.instance = instance

@@ -14,6 +14,7 @@ from tests.sim.mutations import consensus, members
 from tracker_raft.machine import sessions, tracker_machine, wide_dict
 from tracker_raft.machine.snapshot import row_checks
 from tracker_raft.node import tracker
+from tracker_raft.protocol.founding import Founding
 from tracker_raft.protocol.wire import FrameDecoder
 from tracker_raft.raft.dispatch import Dispatcher
 from tracker_raft.raft.election import driver, timeout, transfer
@@ -352,6 +353,18 @@ RECORD: dict[str, dict[str, Defect]] = {
         ),
     },
     "True answers": {
+        "second-founding": Defect(
+            "Trackers without their volumes founded an empty cluster with the same secret, and "
+            "clients took it for theirs.",
+            "2027-01-08",
+            TRIAL,
+            ByTest(
+                instead(Founding, "suits", lambda *_: True),
+                "integration/tracker_raft/node/test_second_founding.py::"
+                "test_an_identity_of_the_last_release_learns_the_founding_at_its_first_call",
+                "DID NOT RAISE P2PError",
+            ),
+        ),
         "answer-from-anyone": Defect(
             "An answer to a forwarded write was accepted from a tracker that was not asked.",
             "2026-11-22",

@@ -24,10 +24,12 @@ from ports import free_pair
 from waiting import LIMIT_S
 
 from peer.files.hash_cache import ENVIRONMENT
+from tracker_raft import NotFound, TrackerClient
 from tracker_raft.config import MIB, PROTOCOL_VERSION
 from tracker_raft.errors import P2PError
 from tracker_raft.identity.credentials import DIRECTORY, Credentials, Trust
 from tracker_raft.protocol import commands, wire
+from tracker_raft.settings import Settings
 
 HOST = "127.0.0.1"
 POLL_S = 0.05
@@ -57,6 +59,7 @@ class Options:
     secure: bool = False
     secret: str = field(default="", repr=False)
     secret_in_file: bool = False
+    found: bool = True
 
 
 @dataclass(eq=False)
@@ -137,6 +140,30 @@ class Tracker:
         return self.ask({**request, "session": opened["session"], "seq": 1, "low": 1}) != [None]
 
 
+class RunningClient:
+    """A program that has used a cluster, and keeps running whatever happens to the trackers. It has
+    a copy of a tracker's key, so only its own memory protects it."""
+
+    def __init__(self, trackers: list[Tracker], place: Path) -> None:
+        self.history = trackers[0].disk.history
+        identity = "none"
+        if (trackers[0].path / DIRECTORY).exists():
+            left_out = shutil.ignore_patterns("founding.txt", ".*")
+            identity = shutil.copytree(trackers[0].path / DIRECTORY, place, ignore=left_out)
+        endpoints = [one.endpoint for one in trackers]
+        self.client = TrackerClient(endpoints, identity=identity, settings=Settings())
+
+    def is_served(self, deadline_s: float = LIMIT_S) -> bool:
+        """Whether it gets an answer. That must be from its own history."""
+        try:
+            self.client.lookup(min(self.history.acknowledged), deadline_s=deadline_s)
+        except NotFound as error:
+            raise AssertionError(f"another founding has answered a client: {error}") from error
+        except P2PError:
+            return False
+        return True
+
+
 def listing(level: str) -> dict[str, Any]:
     return {**commands.List(limit=1000).to_wire(), "level": level}
 
@@ -154,8 +181,19 @@ class Site:
         self.complaints: list[str] = []
         """Faults in the wording of a refusal. The story goes on, as it may find worse."""
         self._numbers = count(1)
+        self._clients: list[RunningClient] = []
+
+    def client_of(self, trackers: list[Tracker]) -> RunningClient:
+        """Start a client of this working cluster."""
+        self._clients.append(
+            made := RunningClient(trackers, self.home / f"key-{next(self._numbers)}")
+        )
+        assert made.is_served(), "a client of a working cluster gets no answer"
+        return made
 
     def close(self) -> None:
+        for one in self._clients:
+            one.client.close()
         for tracker in self.trackers:
             if tracker.process is not None:
                 tracker.process.kill()
@@ -208,6 +246,7 @@ class Site:
         for node, address in options.members:
             words += "--member", f"{node}={address}"
         words += ["--join", options.join] * bool(options.join) + ["--secure"] * options.secure
+        words += ["--no-found"] * (not options.found)
         if options.secret and options.secret_in_file:
             file = self.home / f"secret-{next(self._numbers)}"
             file.touch(mode=0o600)

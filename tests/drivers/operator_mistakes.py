@@ -27,6 +27,8 @@ PUT_BACK = (
 )
 OPTIONS = r"aside|without|remove|drop|omit|only one|not both|show-secret|out of the list"
 """Patterns for the remedies that the operator then applies."""
+TRY_S = 1.0
+"""How long a client asks while its cluster is away. A slow machine only makes that prove less."""
 
 
 @dataclass(eq=False)
@@ -434,6 +436,50 @@ def empties_a_majority(operator: Operator) -> None:
     operator.start(*emptied)
 
 
+def starts_without_volumes(operator: Operator) -> None:
+    """All members start without their volumes, which are mounted later. A client keeps running."""
+    site, group = operator.site, operator.cluster()
+    client = site.client_of(group.members)
+    operator.stop(*group.members)
+    taken = [site.take_disk(one) for one in group.members]
+    members = () if group.mode == TOKEN else group.entries
+    options = Options(members, secure=group.mode == TOKEN, secret=group.secret)
+    started = group.members[:1] if group.mode == TOKEN else group.members
+    for found in (False, True):
+        for tracker in operator.shuffled(started):
+            site.start(tracker, replace(options, found=found))
+        if found:
+            site.write(started[0])
+        assert not client.is_served(TRY_S), "a client is served without its cluster"
+        assert found or not any(map(site.serves, started)), "founded against the options"
+        operator.stop(*started)
+    for tracker, disk in zip(group.members, taken, strict=True):
+        site.put_disk(tracker, disk)
+    operator.start(*group.members)
+    assert client.is_served(), "a client does not go on by itself"
+
+
+def keeps_its_first_list(operator: Operator) -> None:
+    """A member loses its disk, and starts with the secret and a list of itself. The others run, or
+    start only after it has founded a cluster."""
+    site, group = operator.site, operator.cluster(3)
+    first, *others = operator.shuffled(group.members)
+    client = site.client_of(group.members)
+    secret = site.run("show-secret", "--data-dir", first.path)
+    for is_late in (True, False):
+        operator.stop(first, *others * is_late)
+        site.take_disk(first)
+        site.start(first, Options((first.entry,), secret=secret))
+        if is_late:
+            site.write(first)
+            assert not client.is_served(TRY_S), "a client is served without its cluster"
+            operator.start(*others)
+        site.until(lambda: "replace-node" in first.said(), f"{first} names the remedy")
+        assert not site.serves(first), f"{first} serves a cluster of its own"
+        assert client.is_served(), "a client does not go on with the others"
+    operator.command(group, "replace-node", first.node, first.endpoint, but=first)
+
+
 def copies_a_directory(operator: Operator) -> None:
     """A member starts with a copy of the directory of another, in its cluster or in a second."""
     site, group = operator.site, operator.cluster(3)
@@ -519,6 +565,7 @@ FAULTS: tuple[Callable[[Operator], None], ...] = (
     gives_a_foreign_token,
     empties_a_member,
     empties_a_majority,
+    starts_without_volumes,
     copies_a_directory,
     swaps_two_directories,
     points_two_clusters_at_each_other,
@@ -532,6 +579,8 @@ def mode_of(seed: int) -> str:
 
 def faults_of(seed: int) -> list[Callable[[Operator], None]]:
     """One shuffled deck is dealt to the seeds 0 to 3, the next to 4 to 7, and so on. So each such
-    round has every mode and every fault."""
+    round has every mode and every fault. Two faults belong to every story with a secret."""
     deal, hand = divmod(seed, len(MODES))
-    return Random(deal).sample(FAULTS, len(FAULTS))[hand :: len(MODES)]
+    dealt = Random(deal).sample(FAULTS, len(FAULTS))[hand :: len(MODES)]
+    of_secrets = [starts_without_volumes, keeps_its_first_list] if mode_of(seed) == SECRET else []
+    return [*dict.fromkeys(dealt + of_secrets)]

@@ -19,6 +19,7 @@ from tracker_raft.protocol.commands import Level
 from tracker_raft.protocol.entries import pack_operation, unpack_entry, unpack_operations
 from tracker_raft.protocol.wire import Message
 from tracker_raft.raft.engine.engine import FAIL_REASON, Role
+from tracker_raft.raft.membership.configuration import NodeFacts
 from tracker_raft.raft.proposals.pending import Position, Reply
 from tracker_raft.raft.proposals.proposals import Proposals
 from tracker_raft.support.boundary import Boundary
@@ -90,6 +91,9 @@ class StubLinks:
     def send(self, node: str, message: Message) -> bool:
         self.sent.append((node, message))
         return True
+
+    def identity(self, node: str) -> NodeFacts:
+        return NodeFacts(storage_id=f"birth of {node}")
 
     def is_member(self, node: str) -> bool:
         return node in self.members

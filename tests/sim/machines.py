@@ -27,6 +27,7 @@ class Options:
     join: tuple[str, ...] = ()
     """The trackers that its token or ``--join`` names."""
     secret: str = ""
+    found: bool = True
 
 
 @dataclass(eq=False, slots=True)
@@ -71,15 +72,29 @@ class Met:
 
 class CertifiedLinks(SimLinks):
     """Links that need a certificate of their authority. A node that waits to join trusts only the
-    nodes that its settings name."""
+    nodes that its settings name, and with a secret the members that call it."""
 
     authority: str | None = None
+    is_displaced = False
+    """Whether its tracker has stopped serving clients."""
+
+    def _called_by(self, hello: NodeHello) -> None:
+        assert self.allowed is not None
+        if self.allowed.outdates_list(hello, self.hints):
+            self.hints.append(hello.node)
+            self.allow(self.allowed)
+        self.owner.called_by(hello)
+        self.is_displaced |= self.owner.is_displaced_by(hello)
 
     def judge(self, hello: NodeHello) -> Refusal | None:
         other = self.network.nodes.get(hello.node)
         assert self.allowed is not None
         if isinstance(other, CertifiedLinks) and other.authority != self.authority:
             return Refusal("a certificate of another cluster")
+        if self.authority and other is not None and self.node in other.others:
+            self.network.world.after(
+                0.0, self.process, self._called_by, other.owner.introduced(hello)
+            )
         is_named = hello.node in self.hints or self.allowed.is_shown(hello.node, hello.storage_id)
         if self.allowed.joining and not is_named:
             return Refusal("its settings do not name that node")
@@ -128,7 +143,9 @@ class Machine(SimNode):
         options, plain = self.options, self.cluster.config_of(self.node, (self.node,))
         named = sorted({self.node, *options.members, *options.join})
         members = tuple(Member(node, plain.raft_bind) for node in named)
-        config = replace(plain, members=members, joining=bool(options.join))
+        config = replace(
+            plain, members=members, joining=bool(options.join), may_found=options.found
+        )
         stored = StoredMembers(self.disk, recovered)
         self._known, self.history = stored.known, None if self.is_upgraded else stored.history
         config = stored.applied_to(replace(config, by_secret=bool(options.secret)))

@@ -2,9 +2,10 @@
 random, and the trackers start in any order.
 
 What must never happen is checked all the time: trackers with different histories act as one
-cluster, or a directory loses writes to a stranger's log. What must succeed is checked at the end:
-the operator puts the directories of one cluster back, leaves the last edits in the options, and
-follows the advice of each refusal. That cluster must then work, with all its writes.
+cluster, a directory loses writes to a stranger's log, or a client takes another founding for the
+one that it knows. What must succeed is checked at the end: the operator puts the directories of one
+cluster back, leaves the last edits in the options, and follows the advice of each refusal. That
+cluster must then work, with all its writes and for its client.
 """
 
 from __future__ import annotations
@@ -21,9 +22,11 @@ from tests.sim.run import library_globals
 from tests.sim.violations import Rule, Violation
 from tests.sim.world import World
 from tracker_raft.errors import P2PError
+from tracker_raft.identity.known_founding import KnownFounding
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.entries import pack_operation
 from tracker_raft.raft.proposals.pending import opened
+from tracker_raft.raft.reconfiguration.history_keeper import MEMBERS_WAIT_S
 from tracker_raft.versions import NEWEST
 
 IDS = ("n1", "n2", "n3", "n4", "n5")
@@ -55,6 +58,8 @@ class Site:
         """The leader's directory for each acknowledged write."""
         self.story: list[str] = []
         self._histories: set[int] = set()
+        self.clients: dict[int, KnownFounding] = {}
+        """A client of each history, which keeps running and tries every tracker."""
 
     # -- time, and the oracle's first half ---------------------------------------------------------
 
@@ -78,6 +83,7 @@ class Site:
             self._note_links(one)
         for one in self.running():
             self._note_writes(one)
+            self._try_clients(one)
         for one in self.running():
             leader = self.machines.get(one.replica.leader or "")
             if leader is not None and leader.replica is not None:
@@ -109,6 +115,17 @@ class Site:
             self._histories.add(min(applied))
             self._check_founding(one)
         own.writes |= applied
+
+    def _try_clients(self, one: Machine) -> None:
+        founding, own = one.replica.machine.founding, one.directory.history
+        if founding is None or own is None:
+            return
+        self.clients.setdefault(own, KnownFounding())
+        for history, client in self.clients.items():
+            if (client.id or history == own) and client.accepts(founding) != (history == own):
+                raise Violation(
+                    Rule.OTHER_FOUNDING, f"the client of write {history}, at {one.node} with {own}"
+                )
 
     def _check_founding(self, one: Machine) -> None:
         """With a secret, the first tracker with a write has met all voters, while they had none."""
@@ -191,6 +208,7 @@ class Site:
             one.options = Options(members=() if self.mode == "tokens" else ids, secret=secret)
         if self.mode != "tokens":
             self.restart(machines)
+            self.wait(MEMBERS_WAIT_S if secret and len(ids) == 1 else 0.0)
             return
         self.restart(machines[:1])
         self.wait(SETTLE_S)
@@ -240,6 +258,44 @@ class Site:
         for one in machines:
             self._shelve(one, None)
         self.restart(machines)
+
+    def lose_all_volumes(self) -> None:
+        """All members start without their directories, perhaps told that the cluster exists."""
+        if not (leaders := self.leaders()):
+            return
+        voters, secret = leaders[0].directory.voters, leaders[0].options.secret
+        machines, found = [self.machines[node] for node in voters], self.random.random() < 0.5
+        for one in machines:
+            self._shelve(one, None)
+            one.options = Options(members=voters, secret=secret, found=found)
+        self.restart(machines)
+        self.wait(MEMBERS_WAIT_S + SETTLE_S)
+        if not found and any(one.replica.machine.founding for one in machines):
+            raise Violation(Rule.SECOND_FOUNDING, f"{voters} found a cluster against the options")
+
+    def keep_first_list(self) -> None:
+        """A member starts without its directory and with a list of itself, while the others run or
+        before they do. It must serve no cluster of its own once they have a leader."""
+        large = [one for one in self.leaders() if len(one.directory.voters) > 2]
+        if not large or not large[0].directory.authority:
+            return
+        leader, is_late = large[0], self.random.random() < 0.5
+        members = [self.machines[node] for node in leader.directory.voters]
+        first = members.pop(self.random.randrange(len(members)))
+        secret, founding = leader.directory.authority, leader.replica.machine.founding
+        for one in members if is_late else ():
+            one.kill()
+        self._shelve(first, None)
+        first.options = Options(secret=secret)
+        self.restart([first])
+        self.wait(MEMBERS_WAIT_S + SETTLE_S)
+        if is_late:
+            self.restart(members)
+            self.wait(MEMBERS_WAIT_S)
+        own = first.replica.machine.founding
+        is_led = any(one.replica.machine.founding == founding for one in self.leaders())
+        if is_led and own not in (None, founding) and not (is_late and first.links.is_displaced):
+            raise Violation(Rule.SECOND_FOUNDING, f"{first.node} serves a cluster of its own")
 
     def put_back(self) -> None:
         """Mount a directory from the shelf, which may be of another cluster or another tracker."""
@@ -294,7 +350,8 @@ class Site:
     def make_mistakes(self) -> None:
         actions = [self.found, self.found, self.grow, self.edit_lists, self.edit_lists, self.empty]
         actions += [self.put_back, self.put_back, self.stop, self.start_all]
-        actions += [] if self.mode == "secret" else [self.add_token, self.remove_token]
+        by_secret = [self.lose_all_volumes, self.keep_first_list]
+        actions += by_secret if self.mode == "secret" else [self.add_token, self.remove_token]
         for action in (self.found, *self.random.choices(actions, k=self.random.randint(1, STEPS))):
             self.story.append(action.__name__)
             action()

@@ -10,7 +10,10 @@ import pytest
 from tests.sim.machines import Machine
 from tests.sim.operator_faults import MODES, play
 from tests.sim.violations import Rule, Violation
+from tracker_raft.protocol.founding import Founding
 from tracker_raft.raft.membership.history import History
+from tracker_raft.raft.reconfiguration.history_keeper import HistoryKeeper
+from tracker_raft.raft.replica import Replica
 from tracker_raft.raft.startup.stored_members import StoredMembers
 
 SEEDS = [
@@ -41,14 +44,20 @@ def a_majority_founds(self, config, applied_to=StoredMembers.applied_to):
 NO_HISTORY = patch.object(History, "differs", lambda *_: False)
 OPTIONS_FIRST = patch.object(StoredMembers, "applied_to", options_first)
 BY_MAJORITY = patch.object(StoredMembers, "applied_to", a_majority_founds)
+ANY_FOUNDING = patch.object(Founding, "suits", lambda *_: True)
+DEAF = patch.object(HistoryKeeper, "called_by", lambda *_: None)
+STAYS = patch.object(Replica, "is_displaced_by", lambda *_: False)
+TWO, SECOND = Rule.TWO_HISTORIES, Rule.SECOND_FOUNDING
 MUTANTS = {
-    "a lone tracker takes a longer list": ([OPTIONS_FIRST, NO_HISTORY], "lists", 8),
-    "a founder with a token waits to join": ([OPTIONS_FIRST], "tokens", 16),
-    "nobody compares histories": ([NO_HISTORY], "lists", 144),
-    "a secret founds by a majority": ([BY_MAJORITY], "secret", 0),
+    "a lone tracker takes a longer list": ([OPTIONS_FIRST, NO_HISTORY], "lists", 8, TWO),
+    "a founder with a token waits to join": ([OPTIONS_FIRST], "tokens", 16, Rule.NO_PROGRESS),
+    "nobody compares histories": ([NO_HISTORY], "lists", 144, TWO),
+    "a secret founds by a majority": ([BY_MAJORITY], "secret", 0, SECOND),
+    "a client accepts any founding": ([ANY_FOUNDING], "secret", 0, Rule.OTHER_FOUNDING),
+    "an emptied member founds although others call": ([DEAF], "secret", 2, SECOND),
+    "a second founder goes on serving": ([STAYS], "secret", 58, SECOND),
 }
-"""Each has its patches, its mode, and a seed that has caught it."""
-BROKEN = {"lists": Rule.TWO_HISTORIES, "tokens": Rule.NO_PROGRESS, "secret": Rule.SECOND_FOUNDING}
+"""Each has its patches, its mode, a seed that has caught it, and the rule that it breaks."""
 
 
 def broken_by(seed, mode):
@@ -62,8 +71,8 @@ def broken_by(seed, mode):
 @pytest.mark.full
 @pytest.mark.parametrize("name", MUTANTS)
 def test_the_search_catches_a_mutant(name):
-    patches, mode, seed = MUTANTS[name]
+    patches, mode, seed, rule = MUTANTS[name]
     with ExitStack() as stack:
         for one in patches:
             stack.enter_context(one)
-        assert any(broken_by(one, mode) is BROKEN[mode] for one in (seed, *range(600)))
+        assert any(broken_by(one, mode) is rule for one in (seed, *range(600)))

@@ -48,6 +48,7 @@ class Rule(StrEnum):
     STOPPED_AS_REMOVED = "a member that stopped as if it was removed"
     TWO_HISTORIES = "trackers with different histories that act as one cluster"
     SECOND_FOUNDING = "a secret that founds a cluster although a listed member has a history"
+    OTHER_FOUNDING = "a client that takes another founding for its cluster"
     NO_REMEDY = "a refusal without a remedy that works"
     EXCEPTION = "an exception"
 

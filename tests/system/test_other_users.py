@@ -1,18 +1,26 @@
-"""What another user of the machine can do with a cluster that 'up' started there."""
+"""What another user of the machine can do with a cluster that runs there."""
 
 from __future__ import annotations
 
 import json
 import os
+import socket
+import struct
 import tempfile
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 
 import pytest
+from instances import Instances, waits_because
+from ports import free_port
 from processes import python
+from waiting import LIMIT_S, wait_until
 
+import peer
 from tracker_raft import TrackerClient
 from tracker_raft.cluster import Cluster
+from tracker_raft.support.net.local_users import LocalUsers
 
 AS_ANOTHER = """\
 import json, os, sys
@@ -71,3 +79,110 @@ def test_another_user_of_the_machine_gets_nothing(place: Path) -> None:
     assert readable == []
     assert listed.startswith("Forbidden: ") and "secret" not in listed
     assert killed.startswith("PermissionError")
+
+
+TRIES_ALL = """\
+import json, os, socket, sys, urllib.error, urllib.request
+from peer.limits import PEER_PROTOCOL_VERSION
+from peer.transfer.protocol import messages
+from tracker_raft import P2PError, TrackerClient
+from tracker_raft.protocol import wire
+
+tracker, raft, seeder, http = sys.argv[1:]
+
+def names():
+    try:
+        with TrackerClient([tracker], identity="none", deadline_s=60) as client:
+            return client.list().files[0].name
+    except P2PError as error:
+        return f"{type(error).__name__}: {error}"
+
+def said_to(address, frame, source=None):
+    host, port = address.split(":")
+    with socket.create_connection((host, int(port)), 60, source) as connection:
+        connection.sendall(frame)
+        return repr(connection.recv(4096))
+
+def page():
+    try:
+        return urllib.request.build_opener(urllib.request.ProxyHandler({})).open(
+            f"http://{http}/stats", timeout=60
+        ).status
+    except urllib.error.HTTPError as error:
+        return error.code
+
+def all_of_it():
+    member = {"type": "hello", "protocol": 1, "cluster": "p2p", "node": "b", "boot": "1"}
+    member |= {"endpoint": "127.0.0.1:1", "birth": "new", "members": ["a", "b"], "probe": True}
+    greeting = messages.encode_request(0, messages.Hello(PEER_PROTOCOL_VERSION, "guest"))
+    return {
+        "names": names(),
+        "raft": said_to(raft, wire.encode(member, 4096)),
+        "peer": said_to(seeder, greeting, ("127.0.0.9", 0)),
+        "page": page(),
+    }
+
+before = all_of_it()  # it also imports what the other user may not read
+os.setgroups([])
+os.setgid(65534)
+os.setuid(65534)
+os.environ["HOME"] = "/"
+print(json.dumps([before, all_of_it()]))
+"""
+
+
+def what_users_get(place: Path, trackers: str, raft: str) -> list[dict]:
+    """Share a file, and return what its owner and another user get at each port."""
+    (place / "pay").write_text("salaries")
+    with peer.Peer([trackers], identity="none") as owner:
+        owner.share(place / "pay", "pay")
+        ports = trackers, raft, str(owner.address), owner.client.status()["http"]
+        return json.loads(python("-c", TRIES_ALL, *ports, cwd=place))
+
+
+@pytest.mark.full
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can act as another user")
+@pytest.mark.parametrize("insecure", [False, True])
+def test_a_cluster_without_identity_serves_other_users_only_if_it_is_insecure(
+    place: Path, insecure: bool
+) -> None:
+    with closing(Instances(place, insecure=insecure, http=f"127.0.0.1:{free_port()}")) as service:
+        service.start("a").wait_ready(LIMIT_S)
+        own, others = what_users_get(place, service.listen("a"), service.raft("a"))
+    assert (own["names"], own["page"]) == ("pay", 200) and "--insecure" not in str(own)
+    if insecure:
+        assert (others["names"], others["page"]) == ("pay", 200) and "--insecure" not in str(others)
+    else:
+        assert others["names"].startswith("Forbidden: ") and others["page"] == 403
+        assert all("--insecure" in others[port] for port in ("names", "raft", "peer"))
+
+
+@pytest.mark.full
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can act as another user")
+def test_a_local_cluster_that_is_declared_insecure_stays_open(place: Path) -> None:
+    with Cluster.up(1, data_dir=place / "c", secure=False) as cluster:
+        _, others = what_users_get(place, cluster.endpoints[0], cluster.reports()[0].get("raft"))
+    assert others["names"] == "pay" and "--insecure" not in str(others)
+
+
+@pytest.mark.full
+def test_members_that_know_each_other_stay_connected_under_other_users(place, monkeypatch) -> None:
+    with closing(Instances(place)) as service:
+        service.found("ab")
+        service.close()
+        monkeypatch.setattr(LocalUsers, "other_user", lambda *_: "user 7")
+        service.found("ab")
+        service.lose_disk("ab")
+        service.start("a", "ab")
+        waits_because(service.start("b", "ab"), "not user 7")
+
+
+@pytest.mark.parametrize("linger", [False, True], ids=["closed", "reset"])
+def test_a_caller_who_hangs_up_before_the_kernel_is_asked_is_not_served(linger: bool) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as listener, LocalUsers() as users:
+        caller = socket.create_connection(listener.getsockname())
+        with caller, listener.accept()[0] as accepted:
+            assert not users.other_user(accepted)
+            caller.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", linger, 0))
+            caller.close()
+            wait_until(lambda: users.other_user(accepted), "it counts as another user")

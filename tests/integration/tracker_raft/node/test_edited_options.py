@@ -212,9 +212,10 @@ def test_replace_node_removes_nobody_for_a_stranger(service, tmp_path):
     a, _, _ = service.found("abc")
     service.stop("c")
     publish(service.start("c", data_dir=tmp_path / "stranger"), "of the stranger")
-    with pytest.raises(BadRequest, match="the history of another cluster"):
-        a.client.replace_node("c", service.listen("c"))
-    assert voters(a) == "abc"
+    for _ in range(2):  # the second time, the client knows its founding
+        with pytest.raises(BadRequest, match="the history of another cluster"):
+            a.client.replace_node("c", service.listen("c"))
+        assert voters(a) == "abc"
 
 
 @pytest.mark.parametrize(

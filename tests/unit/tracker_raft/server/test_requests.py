@@ -106,6 +106,7 @@ class Asked:
             owner="10.0.0.1", sessions=0, opening=0, proven={}, actor=None, tls_context=None
         )
         self.connection.is_closed, self.connection.do = False, lambda job: job()
+        self.connection.has_founding = True
 
     async def _make(self) -> Server:
         address = Address("127.0.0.1", 1)

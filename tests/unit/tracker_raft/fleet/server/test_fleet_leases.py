@@ -24,6 +24,7 @@ from tracker_raft.versions import NEWEST
 
 class Connection:
     owner, actor, tls_context, is_near, is_closed, joined = "10.0.0.1", None, None, True, False, 0
+    has_founding = True
 
     def __init__(self, session):
         self.proven = {session: None}
