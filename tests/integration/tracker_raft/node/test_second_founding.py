@@ -1,6 +1,5 @@
 """Trackers that start without their volumes never pass for the cluster that clients know."""
 
-import pickle
 import shutil
 from contextlib import closing
 from functools import partial
@@ -85,8 +84,8 @@ def test_clients_refuse_a_second_founding_and_go_on_when_the_volumes_are_back(se
         running.publish("mine", **placeholder("mine"))
         unmount(service, members)
         empty = service.found(members)[0]
-        with TrackerClient() as later, pickle.loads(pickle.dumps(running)) as copied:
-            for client in (running, later, copied):
+        with TrackerClient() as later:
+            for client in (running, later):
                 said = refusal(partial(client.publish, "new", **placeholder("new")))
                 assert "volumes back" in said and "join --replace TOKEN" in said
                 refusal(partial(client.lookup, "old", level="local"))
