@@ -8,7 +8,7 @@ from __future__ import annotations
 import logging
 import math
 from collections.abc import Callable, Mapping
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Final, NoReturn, Self
 
@@ -29,6 +29,7 @@ from peer.fleet.agent.transfers import PeerTransfers
 from peer.fleet.agent.watchdog import Watchdog
 from peer.fleet.agent.workers import Workers
 from peer.fleet.store import ContentStore, Upkeep
+from peer.fleet.store.layout import StoreLayout
 from peer.fleet.store.local.directory import Readers
 from peer.fleet.store.local.location import advertised
 from peer.fleet.store.reserve_watch import watch_reserve
@@ -87,6 +88,8 @@ class Agent:
             self._store, self._all_tasks = store, peer.scope
             self.watchdog = Watchdog(store.directory, socket, trackers.identity, peer.scope)
             peer.own_store(store)
+            with suppress(OSError):  # a new store has no files, and nobody writes a read-only one
+                StoreLayout(store.directory, store.disk).protect_files()
             self.paths = PlacedPaths(
                 store,
                 peer.host.cluster,

@@ -43,6 +43,7 @@ from __future__ import annotations
 import contextlib
 import os
 import re
+import stat
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from dataclasses import field
@@ -489,6 +490,15 @@ class StoreLayout:
         """The key of each file. Reads the whole directory."""
         for name in self.disk.names(self._files):
             yield from (key for key in self._ids(self._files / name) if key.hex()[:2] == name)
+
+    def protect_files(self) -> None:
+        """Make the stored files read-only again, after the kubelet has made the whole volume
+        writable for its ``fsGroup``. Jobs get hard links to them."""
+        if (top := self.disk.stat(self._files).st_mode) & stat.S_IWGRP:
+            for file in map(self.file, self.all_files()):
+                with contextlib.suppress(FileNotFoundError):
+                    self.disk.chmod(file, self.disk.stat(file).st_mode & 0o555)
+            self.disk.chmod(self._files, stat.S_IMODE(top) & ~stat.S_IWGRP)  # marks it as done
 
     def placed(self) -> frozenset[bytes]:
         """The contents that are placed here, whether they are stored or not."""

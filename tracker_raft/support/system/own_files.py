@@ -22,6 +22,7 @@ from tracker_raft.support.system import locks
 FILE_MODE = 0o600
 DIRECTORY_MODE = 0o700
 ADVICE = "run this as that user, or ask the trackers by --trackers"
+OWN_GROUP = "a group of this process to which no other account belongs"
 ON_A_SHARE = (
     "If its volume shows one owner or mode for all files, as Windows shares and squashed NFS do, "
     "use a directory on a local disk"
@@ -65,8 +66,9 @@ def require_own_directory(path: Path) -> None:
     """Raise :class:`LocalError` if directory ``path`` exists and belongs to another user, or others
     may write into it.
 
-    The user's own group may write. So may everybody if the directory is sticky, like the root of a
-    tmpfs: files of other users in it are refused anyway.
+    The user's own group may write, and any other group of this process that has no other member.
+    So may everybody if the directory is sticky, like the root of a tmpfs: files of other users in
+    it are refused anyway.
     """
     try:
         found = path.stat()
@@ -75,17 +77,26 @@ def require_own_directory(path: Path) -> None:
     if not stat.S_ISDIR(found.st_mode):
         return
     mode = stat.S_IMODE(found.st_mode)
-    if found.st_uid != os.geteuid():
+    if not is_own_directory(found):
         raise LocalError(
             f"data directory {path} belongs to user {user_name(found.st_uid)}, not to "
             f"{user_name(os.geteuid())}; nothing was done: {ADVICE}. {ON_A_SHARE}"
         )
-    writable = mode & 0o002 or (mode & 0o020 and found.st_gid != os.getegid())
-    if writable and not mode & stat.S_ISVTX:
+    is_shared = mode & 0o020 and found.st_gid != os.getegid() and not _is_private(found.st_gid)
+    if (mode & 0o002 or is_shared) and not mode & stat.S_ISVTX:
+        group = "" if mode & 0o002 else f", or give it {OWN_GROUP}"
         raise LocalError(
             f"other users may write into data directory {path} (mode {mode:04o}); nothing was "
-            f"done: 'chmod go-w {path}' first. {ON_A_SHARE}"
+            f"done: 'chmod go-w {path}' first{group}. {ON_A_SHARE}"
         )
+
+
+def is_own_directory(found: os.stat_result) -> bool:
+    """Return whether a directory is this user's. That includes one which root has given to a
+    private group of the user, as the kubelet does with the top of a volume for ``fsGroup``."""
+    if found.st_uid == os.geteuid():
+        return True
+    return found.st_uid == 0 and found.st_mode & 0o072 == 0o070 and _is_private(found.st_gid)
 
 
 def other_writer(path: Path) -> str | None:
@@ -122,13 +133,22 @@ def _is_open_to_others(path: Path, found: os.stat_result) -> bool:
 
 
 def _is_private(gid: int) -> bool:
-    """Return whether ``gid`` is this user's private group, as many systems give one to each
-    user."""
-    try:
-        group, user = grp.getgrgid(gid), user_name(os.geteuid())
-    except KeyError:
+    """Return whether ``gid`` is a group of this process to which no other account belongs. Many
+    systems give one to each user, and Kubernetes gives a pod its ``fsGroup``."""
+    if gid != os.getegid() and gid not in os.getgroups():
         return False
-    return group.gr_name == user and set(group.gr_mem) <= {user}
+    user, accounts = os.geteuid(), pwd.getpwall()
+    if any(one.pw_gid == gid and one.pw_uid != user for one in accounts):
+        return False
+    own_names = {user_name(user), *(one.pw_name for one in accounts if one.pw_uid == user)}
+    entries = [one for one in grp.getgrall() if one.gr_gid == gid]
+    if not entries:
+        with suppress(KeyError):
+            # A directory service that lists neither its groups nor its accounts may have members.
+            entries = [grp.getgrgid(gid)]
+            if entries[0].gr_name not in own_names:
+                return False
+    return all(own_names.issuperset(one.gr_mem) for one in entries)
 
 
 def open_own(path: Path, flags: int, *, or_root: bool = False) -> int:

@@ -18,6 +18,7 @@ from pathlib import Path
 from peer.fleet.agent_socket.location import sockets_of
 from tracker_raft.settings import NO_AGENT
 from tracker_raft.support.system.late_imports import LATE_IMPORT
+from tracker_raft.support.system.own_files import is_own_directory
 from tracker_raft.support.system.user_dirs import user_cache, user_state
 
 _log = logging.getLogger(__name__)
@@ -85,7 +86,7 @@ def _lasting(agent: str | None) -> Path | None:
 
 def _is_own_store(directory: Path) -> bool:
     try:
-        if directory.stat().st_uid != os.geteuid():
+        if not is_own_directory(directory.stat()):
             return False
         with LATE_IMPORT:
             from peer.fleet.store.layout import StoreLayout
