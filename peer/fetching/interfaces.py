@@ -68,6 +68,16 @@ class HostRecords(Protocol):
     def end(self, reference: str, *, whole_name: bool) -> None:
         """Forget the answers for a reference that the trackers have refused."""
 
+    def silent_s(self) -> float:
+        """Return the time since this host's first request that the trackers have not answered, or
+        0 if they have answered since."""
+
+    def note_unanswered(self, waited_s: float) -> None:
+        """Record that a request has just ended without an answer, after ``waited_s``."""
+
+    def note_answer(self) -> None:
+        """Record that the trackers have just answered."""
+
     def linked(self, reference: str, *, named: FileRecord | None = None) -> FileRecord | None:
         """Return the version of this host's symlink, if that decides what ``reference`` means."""
 

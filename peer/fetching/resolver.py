@@ -4,8 +4,9 @@ Rules
 -----
 * An id that the store has needs no tracker.
 * A name is looked up at the trackers. The host records each verified answer as a *binding*.
-* If the store has what a name meant last, the trackers get little time. Without an answer that
-  binding is used, with a warning.
+* If the store has what a name meant last, that binding is used, with a warning, once the trackers
+  have been silent for :data:`SILENCE_S`. That time counts for the whole host. A call with less time
+  uses the binding shortly before its deadline.
 * If the trackers refuse a name, the resolver raises their error and removes the binding.
 * A reference that is placed on this host with a limit means what its link gives, unless the request
   is ``fresh`` or the link has lapsed.
@@ -17,8 +18,8 @@ from __future__ import annotations
 
 import logging
 import math
-from collections.abc import Sequence
-from contextlib import suppress
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, Final
@@ -39,6 +40,7 @@ from tracker_raft.errors import (
     NotFound,
     NotTrusted,
     P2PError,
+    Refused,
     Unavailable,
 )
 from tracker_raft.protocol.commands import FileRecord, parse_content_hex, split_reference
@@ -53,12 +55,16 @@ REPLACED_MAX: Final = 3
 """The most times that a name is looked up again because a new version appeared while it was
 verified."""
 LOOKUP_MIN_S: Final = 0.001
+SILENCE_S: Final = 10.0
+"""How long the trackers must have been silent before a saved answer stands in for them."""
+RESERVE_S: Final = 1.0
+"""The part of a deadline that is kept for delivering the saved answer, if that is at most half."""
 PATIENCE_S: Final = 1.0
-"""How long a look-up waits for the trackers if this host has a saved answer to fall back on. A
-command then ends within 2 s."""
+"""The time of the first try of a look-up that has a saved answer to fall back on. It is the only
+try in a long outage, so that a command then ends within 2 s."""
 OUTAGE_S: Final = 10.0
 OUTAGE_PATIENCE_S: Final = 0.25
-"""The shorter wait for the trackers that applies for :data:`OUTAGE_S` after they did not answer,
+"""The shorter first try that applies for :data:`OUTAGE_S` after they did not answer,
 because a job may read many files by name."""
 WARNED_MAX: Final = 1024
 WARN_S: Final = 60.0
@@ -95,10 +101,6 @@ class Resolver:
         known = {} if _needs_trackers(request) else {one: self._host.binding(one) for one in names}
         if request.offline:
             return self._last_known(request, [*known.values()], "offline")
-        started_s, left_s = time.monotonic(), request.left_s
-        if any(known.values()):
-            left_s = self._patience_s(left_s)
-        until_s = None if left_s is None else started_s + left_s
         refusal: P2PError = NotFound("no name was given")
         for name in names:
             try:
@@ -107,19 +109,35 @@ class Resolver:
                 refusal = error
                 continue
             try:
-                return self._answered(request, name, until_s)
+                if any(known.values()):
+                    return self._answered_unless_silent(request, name)
+                return self._answered(request, name, request.options.until_s)
             except NotFound as error:
                 known.pop(name, None)
                 refusal = error
             except NO_ANSWER:
                 if not any(known.values()):
                     raise
-                if left_s == PATIENCE_S:
-                    self._silent_s = time.monotonic()
                 has_expired = (own := self._trackers.identity) is not None and own.has_expired()
                 expired = " and the certificate has expired" if has_expired else ""
                 return self._last_known(request, [*known.values()], f"no tracker answers{expired}")
         raise refusal
+
+    def _answered_unless_silent(self, request: FetchRequest, name: str) -> Resolved:
+        """Resolve ``name`` at the trackers, and give up when a saved answer may stand in. The short
+        first try lets the host's other jobs count the silence while this one still waits."""
+        began_s, limit_s = time.monotonic(), self._limit_s(request)
+        patience_s = min(self._patience_s(), limit_s)
+        try:
+            return self._answered(request, name, began_s + patience_s)
+        except NO_ANSWER:
+            now_s = time.monotonic()
+            if patience_s == PATIENCE_S:
+                self._silent_s = now_s
+            until_s = min(began_s + limit_s, now_s + SILENCE_S - self._host.silent_s())
+            if until_s <= now_s:
+                raise
+        return self._answered(request, name, until_s)
 
     def _answered(self, request: FetchRequest, name: str, until_s: float | None) -> Resolved:
         """Resolve ``name`` at the trackers, but prefer the version of this host's link if that
@@ -159,10 +177,15 @@ class Resolver:
         self._warned_s[about] = now_s
         return True
 
-    def _patience_s(self, left_s: float | None) -> float:
+    def _patience_s(self) -> float:
         in_outage = time.monotonic() - self._silent_s < OUTAGE_S
-        patience_s = OUTAGE_PATIENCE_S if in_outage else PATIENCE_S
-        return patience_s if left_s is None else min(patience_s, left_s / 2)
+        return OUTAGE_PATIENCE_S if in_outage else PATIENCE_S
+
+    def _limit_s(self, request: FetchRequest) -> float:
+        """Return the most time that the trackers get of a request which this host can answer."""
+        if (left_s := request.left_s) is None:
+            return self._trackers.config.deadline_s
+        return left_s - min(RESERVE_S, left_s / 2)
 
     def _last_known(
         self, request: FetchRequest, known: Sequence[Binding | None], cause: str
@@ -209,7 +232,8 @@ class Resolver:
     def record_of(self, request: FetchRequest, content: bytes) -> FileRecord | None:
         """Return the trackers' record of a content id, or None if no name has that content."""
         try:
-            found = self._trackers.lookup(content, **_limit(request.options.until_s))
+            with self._noting_silence():
+                found = self._trackers.lookup(content, **_limit(request.options.until_s))
         except NotFound:
             return None  # it may be served without a name
         return checked_record(found, content.hex())
@@ -224,8 +248,9 @@ class Resolver:
         contents = self._host.starting_with(digits)
         try:
             until_s = request.options.until_s
-            if contents and not _needs_trackers(request):
-                until_s = time.monotonic() + self._patience_s(request.left_s)
+            # An id cannot be out of date, so only a name waits for a long silence.
+            if contents and not _needs_trackers(request) and self._host.binding(text) is None:
+                until_s = time.monotonic() + min(self._patience_s(), self._limit_s(request))
             limited = replace(request, options=replace(request.options, until_s=until_s))
             with suppress(NotFound):
                 named = self.first(limited, [text])
@@ -342,15 +367,36 @@ class Resolver:
         try:
             trackers, limit = self._trackers, _limit(until_s)
             is_hurried = limit.get("deadline_s", math.inf) <= PATIENCE_S
-            if is_hurried and trackers.endpoints:
-                return checked_record(hedged_lookup(self._scope, trackers, asked, **limit), asked)
-            return checked_record(trackers.lookup(asked, **limit), asked)
+            with self._noting_silence():
+                if is_hurried and trackers.endpoints:
+                    record = hedged_lookup(self._scope, trackers, asked, **limit)
+                else:
+                    record = trackers.lookup(asked, **limit)
+            return checked_record(record, asked)
         except NotFound:
             self._host.end(asked, whole_name="@" not in asked)
             raise
         except Forbidden:
             self._host.end(asked, whole_name=True)
             raise
+
+    @contextmanager
+    def _noting_silence(self) -> Iterator[None]:
+        """Let the host record whether the trackers answer the request in the block."""
+        began_s = time.monotonic()
+        try:
+            yield
+        except NO_ANSWER:
+            self._host.note_unanswered(time.monotonic() - began_s)
+            raise
+        except Refused:
+            self._note_answer()
+            raise
+        self._note_answer()
+
+    def _note_answer(self) -> None:
+        self._silent_s = -math.inf
+        self._host.note_answer()
 
     @cached_property
     def _verification(self) -> Verification | None:

@@ -73,6 +73,7 @@ The process:
 * :mod:`agent` runs the core on a real host, with a peer.
 * :mod:`ownership` ensures that each store and each socket has only one agent.
 * :mod:`watchdog` ends an agent that has lost its store, its socket or its threads.
+* :mod:`silences` tells the host's jobs whether the trackers answer.
 * :mod:`store_job`: what all fetches into the store have in common.
 * :mod:`process` finds and stops a running agent.
 

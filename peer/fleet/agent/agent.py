@@ -24,6 +24,7 @@ from peer.fleet.agent.paths import ASK_S, PlacedPaths
 from peer.fleet.agent.reports import with_zone
 from peer.fleet.agent.shell_commands import LOCKS
 from peer.fleet.agent.signers import SignersLabel
+from peer.fleet.agent.silences import follow_silences
 from peer.fleet.agent.switch_commands import SwitchCommands
 from peer.fleet.agent.transfers import PeerTransfers
 from peer.fleet.agent.watchdog import Watchdog
@@ -130,6 +131,7 @@ class Agent:
             watch_reserve(store, self.scope, on_event)
             store.loans.is_downloaded = fetcher.sources.service.is_downloaded
             heartbeat = self.core.heartbeat
+            peer.host.silence = follow_silences(self.scope, socket, peer.host.cluster, heartbeat)
             if (lease := fetcher.sources.service.start().lease) is not None:
                 heartbeat.on_renewed = lease.renewed
             dropped = DroppedVersions(store, trackers, RETURN_S, lambda: heartbeat.drops)

@@ -86,6 +86,9 @@ class Heartbeat:
         self.on_renewed: Callable[[float, float], object] = lambda left_s, asked_s: None
         """The callback for a heartbeat that has renewed the peer's lease in the swarms too. It gets
         the time that this lease had left, and the time of the request."""
+        self.on_answer: Callable[[], object] = lambda: None
+        self.on_unanswered: Callable[[float], object] = lambda waited_s: None
+        """The callback for a heartbeat that the trackers could not serve. It gets its duration."""
         self._progress_s = 0.0
         self._overruling: Sequence[AgentReport] = ()
         self._scope, self._peer, self._trackers = scope, peer, trackers
@@ -160,6 +163,12 @@ class Heartbeat:
         self._labels = dict(labels)
         self._loop.wake()
 
+    def probe(self) -> None:
+        """Send a heartbeat now, to learn whether the trackers answer. One that fails is repeated
+        anyway."""
+        if not self.is_failing:
+            self._loop.wake()
+
     def lost(self) -> None:
         """Record that the trackers no longer know this agent, so that it registers again."""
         with self._lock:
@@ -198,6 +207,7 @@ class Heartbeat:
         try:
             sent = self._report(reports, now_s)
             self._took_s = self._scope.now_s() - now_s
+            self.on_answer()
             with self._lock:
                 is_news = not self.is_heard and losses == self._losses
                 self.is_heard |= is_news
@@ -215,7 +225,10 @@ class Heartbeat:
         is_new, self._problem = self._problem != type(error).__name__, type(error).__name__
         if self._scope.cancel.is_set():
             return RETRY_S
-        is_outage = isinstance(error, NO_ANSWER)
+        if is_outage := isinstance(error, NO_ANSWER):
+            self.on_unanswered(self._scope.now_s() - self._sent_at_s)
+        else:
+            self.on_answer()
         if isinstance(error, Forbidden) and not is_new:
             fatal = Forbidden(f"the trackers refuse this agent: {error}")
             fatal.__cause__ = error

@@ -36,6 +36,11 @@ def sockets_of(named: str | None) -> list[Path]:
     return [Path(named)] if named else [place / SOCKET_NAME for place in user_runtime()]
 
 
+def silence_beside(place: Path) -> Path:
+    """Return the file that says since when the trackers are silent, for an agent's socket."""
+    return Path(f"{place}.silence")
+
+
 def paths_for_workers(named: str | None) -> Path | None:
     """Return the directory of an agent's paths, if ``named`` is the socket for its server group."""
     return Path(named).parent.absolute() if named and Path(named).name == WORKERS_SOCKET else None

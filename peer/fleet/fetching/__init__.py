@@ -5,6 +5,7 @@ host that has an agent or a store.
 
 * :mod:`.host` says what this host has stored and bound, as a :mod:`.found_store` shows it.
   :mod:`.lapsed_links` decides whether the link of an ended agent still gives the answer.
+  :mod:`.tracker_silence` records since when the trackers have not answered this host.
 * :mod:`.source` decides whether the agent or the store delivers a content or a file.
 * :mod:`.through_agent` replaces a download by a copy from the store, which the agent fills.
   :mod:`.early_copy` lets the copy of many files keep pace with the agent.

@@ -25,6 +25,7 @@ from tracker_raft.support.system.late_imports import LATE_IMPORT
 if TYPE_CHECKING:
     from peer.fleet.agent_socket.health import Sickness
     from peer.fleet.fetching.found_store import FoundStore
+    from peer.fleet.fetching.tracker_silence import TrackerSilence
     from peer.fleet.store import ContentStore
     from peer.fleet.store.local.bindings import Binding, Bindings
     from peer.fleet.store.local.link_history import LinkHistory
@@ -53,6 +54,8 @@ class Host:
         self._linking_agent = next((one for one in (agent, bypassed) if one != NO_AGENT), None)
         self.own: ContentStore | None = None
         """The store of this peer, if it is the agent."""
+        self.silence: TrackerSilence | None = None
+        """The record of the trackers' silence, once there is a store. An agent sets its own."""
         self._last_found: FoundStore | None = None
         self._unrecorded: dict[str, Binding] = {}
         """The trackers' answers that could not be written to any disk, by reference."""
@@ -80,6 +83,26 @@ class Host:
 
     def _bindings(self) -> Bindings | None:
         return None if (store := self._store_of(self._agent)) is None else store.bindings
+
+    def _silence(self) -> TrackerSilence | None:
+        if self.silence is None and self._store_of(self._agent) is not None:
+            with suppress(OSError), LATE_IMPORT:  # no descriptor may be left
+                from peer.fleet.fetching.tracker_silence import TrackerSilence
+
+                sockets = sockets_of(self._agent) or sockets_of(None)
+                self.silence = TrackerSilence(sockets, self.cluster)
+        return self.silence
+
+    def silent_s(self) -> float:
+        return 0.0 if (silence := self._silence()) is None else silence.length_s()
+
+    def note_unanswered(self, waited_s: float) -> None:
+        if (silence := self._silence()) is not None:
+            silence.note_unanswered(waited_s)
+
+    def note_answer(self) -> None:
+        if (silence := self._silence()) is not None:
+            silence.note_answer()
 
     def sickness(self, answer_s: float = math.inf) -> Sickness | None:
         """Return what the agent of the store that was found last says is wrong."""

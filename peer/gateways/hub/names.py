@@ -7,7 +7,6 @@ A commit is the start of a content id.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
@@ -27,7 +26,8 @@ from tracker_raft.support.structs import dataclass
 
 TRACKERS_S: Final = 3.0
 OUTAGE_S: Final = 15.0
-"""How long names are resolved from the store alone after the trackers failed to answer."""
+"""How long the trackers are not asked for names that the store lacks, after they failed to
+answer."""
 TREES_MAX: Final = 8
 LINKED_MAX: Final = 100_000
 """The most extra paths that following symbolic links to directories may add to a listing."""
@@ -100,14 +100,16 @@ class OwnNames:
             return self._of_commit(name, revision)
         trouble, has_main = None, f"own {name}@main"
         try:
-            if (tagged := self._resolve(f"{name}@{revision}")) is not None:
-                if revision == "main":
-                    self._answers.keep(has_main, True)
+            if (tagged := self._tagged(name, revision)) is not None:
                 return tagged
         except Unavailable as error:
             trouble = error
         if (newest := self._resolve(name)) is None:
             return None
+        if trouble is not None and not newest.is_local:  # the silence was short
+            if (tagged := self._tagged(name, revision)) is not None:
+                return tagged
+            trouble = None
         if revision != "main":
             raise trouble or _no_revision(name, revision)
         if trouble is None:
@@ -115,6 +117,11 @@ class OwnNames:
         elif self._answers.recall(has_main):
             raise trouble  # the tag may mean another version than the newest
         return newest
+
+    def _tagged(self, name: str, tag: str) -> Resolved | None:
+        if (tagged := self._resolve(f"{name}@{tag}")) is not None and tag == "main":
+            self._answers.keep(f"own {name}@main", True)
+        return tagged
 
     def _of_commit(self, name: str, commit: str) -> Resolved | None:
         known = self._answers.recall(f"own {name} {commit}")
@@ -136,15 +143,14 @@ class OwnNames:
     def _resolve(self, reference: str) -> Resolved | None:
         """Resolve ``reference``, or return None if the trackers do not know it. Raise
         :class:`Unavailable` if neither a tracker nor the store can answer."""
-        if self._peer.scope.now_s() < self._offline_until_s:
-            with suppress(P2PError):
-                return self._peer.resolve(reference, offline=True)
+        is_stored = self._peer.host.binding(reference) is not None
+        if not is_stored and self._peer.scope.now_s() < self._offline_until_s:
             raise Unavailable(
                 f"no tracker answers, and {reference} is not in the store; try again when the "
                 f"trackers are back"
             )
         try:
-            return self._peer.resolve(reference, deadline_s=TRACKERS_S)
+            found = self._peer.resolve(reference, deadline_s=None if is_stored else TRACKERS_S)
         except NotFound, BadRequest:
             return None
         except Refused:
@@ -152,6 +158,9 @@ class OwnNames:
         except P2PError as error:
             self._offline_until_s = self._peer.scope.now_s() + OUTAGE_S
             raise Unavailable(error.message) from error
+        if not found.is_local:
+            self._offline_until_s = 0.0
+        return found
 
     def _describe(self, repo: Repo, content: bytes) -> OwnRevision:
         index, commit = self._reader.index(content), _commit(content)

@@ -301,11 +301,12 @@ def test_an_update_without_link_shares_no_file_with_the_store(world: World, is_n
 
 
 @pytest.mark.parametrize("expired", [False, True])
-def test_silent_trackers_get_little_time(
+def test_long_silent_trackers_get_little_time(
     tmp_path: Path, socket: Path, expired: bool, monkeypatch
 ) -> None:
     """Also: a binding is of one cluster."""
     monkeypatch.setattr(resolver, "PATIENCE_S", 0.1)
+    monkeypatch.setattr(resolver, "SILENCE_S", 0)
     store = ContentStore(tmp_path / "store")
     content = put(store, random_file(tmp_path / "a"))
     issued = NOW - datetime.timedelta(days=5000 if expired else 0)
