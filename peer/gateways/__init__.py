@@ -9,7 +9,8 @@
 * :mod:`hub`: a mirror of the Hugging Face Hub.
 * :mod:`oci`: a mirror of container registries.
 * :mod:`s3`: a read-only S3 bucket.
-* :mod:`holds` keeps a reader on one version, for S3 and fsspec.
+* :mod:`holds` keeps a reader on one version, for S3 and fsspec. :mod:`polls` lets one go that
+  polls a single object.
 * :mod:`fsspec`: ``p2p://`` for fsspec.
 * :mod:`cli`: their options and commands.
 

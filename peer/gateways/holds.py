@@ -1,7 +1,8 @@
 """Keeps a client on one version while it loads files, even if the tag moves.
 
 S3 and fsspec have no sessions. So the requests of one access key or process for one reference count
-as one load, until they pause. They all get the content that the first one got.
+as one load, until they pause. They all get the content that the first one got. A client that
+only polls one object is no load (:mod:`.polls`).
 
 A hold ends with its version. The load then fails, so that it mixes no versions in silence, and the
 next request resolves the reference again.
@@ -17,6 +18,7 @@ from contextlib import suppress
 from dataclasses import field
 from typing import Final
 
+from peer.gateways.polls import Ask, Poll
 from peer.trackers import Trackers
 from peer.transfer.download.downloader import NoSource
 from tracker_raft.errors import NotFound, P2PError
@@ -77,6 +79,7 @@ class Hold:
     is_gone: bool = False
     paths: dict[str, tuple[bytes, float]] = field(default_factory=dict)
     """The content from which each file was last sent, and when. It outlasts a version that goes."""
+    poll: Poll = field(default_factory=Poll)
 
     def note_response(self, change: int, now_s: float) -> None:
         self.responses += change
@@ -131,6 +134,7 @@ class Holds:
             if (before := self._holds.get((load, reference))) and before.is_gone:
                 hold.paths = before.paths
             hold.asked_s = now_s
+            hold.poll.note_version(hold.content != content, now_s)
             if hold.is_warning_due(hold.content != content, now_s):
                 _log.warning(
                     "%r has moved on, and an S3 client has read its former version for another "
@@ -138,6 +142,19 @@ class Holds:
                     *(reference, BEHIND_S, PAUSE_S),
                 )
             return put_newest(self._holds, (load, reference), hold, ENTRIES_MAX)
+
+    def is_poll_due(self, load: str, reference: str, path: str, ask: Ask) -> bool:
+        """Return whether this request of ``load`` is a poll that may get a new version."""
+        with self._lock:
+            hold = self.find(load, reference)
+            return bool(hold and not hold.responses and hold.poll.is_due(path, ask, self._now_s()))
+
+    def note(self, hold: Hold, path: str, ask: Ask, *, is_part: bool = False) -> None:
+        """Note what a client asks of ``hold``. ``is_part`` says that it reads only part of a
+        file."""
+        with self._lock:
+            hold.poll.note(path, ask, self._now_s())
+            hold.poll.is_load |= is_part
 
     def reading(self, hold: Hold, change: int) -> None:
         """Count a file response of ``hold`` as begun (``change`` is 1) or ended (-1)."""

@@ -16,8 +16,10 @@ from peer.transfer.download.downloader import DownloadOptions
 from peer.transfer.download.request import FetchRequest, Resolved
 from tracker_raft.errors import Unavailable
 from tracker_raft.protocol.commands import parse_content_hex
+from tracker_raft.support.system import real_time as time
 
 AT_ONCE_MAX: Final = 4
+HURRIED_S: Final = 2.0
 
 
 class Lookups:
@@ -31,12 +33,13 @@ class Lookups:
         """A token that is set if no tracker answered the last look-up. It lifts the limit, so that
         no look-up queues behind the time-outs of others."""
 
-    def first(self, names: Sequence[str], *, fresh: bool) -> Resolved:
-        """Resolve the first of these names that exists."""
+    def first(self, names: Sequence[str], *, fresh: bool, is_hurried: bool = False) -> Resolved:
+        """Resolve the first of these names that exists. A look-up that ``is_hurried`` soon takes a
+        cached resolution, or fails."""
         has_place = self._places.acquire(self._outage)
         silent = False
         try:
-            found = self._resolve(names, fresh)
+            found = self._resolve(names, fresh, is_hurried)
             silent = found.is_local
             return found
         except Unavailable:
@@ -51,9 +54,10 @@ class Lookups:
             if has_place:
                 self._places.release()
 
-    def _resolve(self, names: Sequence[str], fresh: bool) -> Resolved:
+    def _resolve(self, names: Sequence[str], fresh: bool, is_hurried: bool) -> Resolved:
         offline = self._fetcher.sources.is_offline and not fresh
-        request = FetchRequest(names[0], DownloadOptions(), fresh=fresh, offline=offline)
+        options = DownloadOptions(until_s=time.monotonic() + HURRIED_S if is_hurried else None)
+        request = FetchRequest(names[0], options, fresh=fresh, offline=offline)
         if parse_content_hex(request.name) is not None:
             return self._fetcher.resolver.resolve(request)
         return self._fetcher.resolver.first(request, names)

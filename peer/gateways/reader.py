@@ -95,18 +95,19 @@ class AgentReader(Reader):
     # -- names ------------------------------------------------------------------------------------
 
     def resolve(
-        self, text: str, *, fresh: bool = False, or_bound: bool = False
+        self, text: str, *, fresh: bool = False, or_bound: bool = False, is_hurried: bool = False
     ) -> tuple[Resolved, str]:
         """Resolve ``NAME[@TAG][/PATH]`` or ``ID[/PATH]`` to a content and a path in it. With
         ``fresh``, fail without trackers rather than use the last known version. With ``or_bound``,
-        a name that is bound to an origin is read there first."""
+        a name that is bound to an origin is read there first. With ``is_hurried``, a short silence
+        of the trackers is enough for the last known version."""
         paths = meanings(text)
         for name, path in paths.items():
             if (content := parse_content_hex(name)) is not None:
                 return Resolved(name, content, None), path
         with suppress(NotFound):
             if paths:
-                found = self._lookups.first(list(paths), fresh=fresh)
+                found = self._lookups.first(list(paths), fresh=fresh, is_hurried=is_hurried)
                 return found, paths[found.asked]
         if or_bound and (bound := self._first_bound([*paths])):
             return bound, paths[bound.asked]

@@ -39,6 +39,10 @@ class P2PFile(AbstractBufferedFile):  # type: ignore[misc]  # fsspec has no type
     itself, and only when reads are sequential."""
 
     _file: BinaryIO | None = None
+    _finish: Callable[[bool], None] | None = None
+    """The function that learns whether only a part of the file was read, until it is called."""
+    _reached: int | None = None
+    """The number of bytes from the start that have been read without a gap, after any read."""
 
     def __init__(
         self,
@@ -56,7 +60,22 @@ class P2PFile(AbstractBufferedFile):  # type: ignore[misc]  # fsspec has no type
         self._count = fs.names.reading(path)
         self._count(1)
         self._endings.append(partial(self._count, -1))
+        self._finish = fs.names.opened(path) if self.size else None
+        self._endings.append(self._note_finished)
         self.details = place.info(path)
+
+    def read(self, length: int | None = -1) -> bytes:
+        start, reached = self.loc, self._reached or 0
+        data: bytes = super().read(length)
+        self._reached = max(reached, self.loc) if start <= reached else reached
+        if self._reached >= self.size:  # many programs leave their file to the garbage collector
+            self._note_finished()
+        return data
+
+    def _note_finished(self) -> None:
+        finish, self._finish = self._finish, None
+        if finish is not None:
+            finish(self._reached is not None and self._reached < self.size)
 
     def _fetch_range(self, start: int, end: int) -> bytes:
         if self._process != os.getpid():  # the download and the file position are the parent's

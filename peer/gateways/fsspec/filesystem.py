@@ -27,6 +27,7 @@ from peer.gateways.fsspec.errors import as_os_errors, os_error
 from peer.gateways.fsspec.file import P2PFile
 from peer.gateways.fsspec.names import Info, Names, VersionEntry
 from peer.gateways.holds import VersionGone
+from peer.gateways.polls import Ask
 from tracker_raft.support.arguments import Duration, checked, in_seconds
 
 EXPIRY_S: Final = 10.0
@@ -163,23 +164,23 @@ class P2PFileSystem(AbstractFileSystem):  # type: ignore[misc]  # fsspec has no 
     def ukey(self, path: str) -> str:
         """Return a cache key for the file. It stays the same while ``path`` resolves to the same
         content id."""
-        return self._file(self._strip_protocol(path)).pinned
+        return self._file(self._strip_protocol(path), Ask.SIZE).pinned
 
     def modified(self, path: str) -> datetime:
         """Return a made-up modification time, which is the same on every host and changes with the
         content id."""
         path = self._strip_protocol(path)
         with as_os_errors(path):
-            place = self.names.place(path)
-        return (place or self._file(path)).time
+            place = self.names.place(path, Ask.SIZE)
+        return (place or self._file(path, Ask.SIZE)).time
 
     created = modified
 
     # -- reading ----------------------------------------------------------------------------------
 
-    def _file(self, path: str) -> VersionEntry:
+    def _file(self, path: str, ask: Ask) -> VersionEntry:
         with as_os_errors(path):
-            place = self.names.place(path)
+            place = self.names.place(path, ask)
             if place is not None and place.size is not None:
                 return place
             if place is not None or self.names.info(path) is not None:
@@ -187,7 +188,12 @@ class P2PFileSystem(AbstractFileSystem):  # type: ignore[misc]  # fsspec has no 
             raise FileNotFoundError(errno.ENOENT, self.names.why_not(path), f"p2p://{path}")
 
     def _open(
-        self, path: str, mode: str = "rb", opened: P2PFile | None = None, **options: Any
+        self,
+        path: str,
+        mode: str = "rb",
+        opened: P2PFile | None = None,
+        ask: Ask = Ask.WHOLE,
+        **options: Any,
     ) -> P2PFile:
         if mode != "rb":
             self._refuse(path)
@@ -195,12 +201,13 @@ class P2PFileSystem(AbstractFileSystem):  # type: ignore[misc]  # fsspec has no 
             return opened
         options.pop("size", None)
         path = self._strip_protocol(path)
-        return P2PFile(self, path, self._file(path), **options)
+        return P2PFile(self, path, self._file(path, ask), **options)
 
     def cat_file(
         self, path: str, start: int | None = None, end: int | None = None, **kwargs: Any
     ) -> bytes:
-        with self._open(path, cache_type="none") as file:
+        ask = Ask.WHOLE if not start and end is None else Ask.RANGE
+        with self._open(path, ask=ask, cache_type="none") as file:
             return _part(file, start, end)
 
     def cat_ranges(
@@ -223,7 +230,7 @@ class P2PFileSystem(AbstractFileSystem):  # type: ignore[misc]  # fsspec has no 
         found: dict[int, bytes | OSError] = {}
         for path, ranges in wanted.items():
             try:
-                with self._open(path, cache_type="none") as file:
+                with self._open(path, ask=Ask.RANGE, cache_type="none") as file:
                     found.update((number, _part(file, *both)) for number, *both in ranges)
             except OSError as error:
                 if on_error != "return":

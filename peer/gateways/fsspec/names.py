@@ -17,6 +17,7 @@ from peer.fleet.loads import LOADS
 from peer.fleet.own_changes import is_outdated, last_push, moment
 from peer.gateways.fsspec.scans import Scans
 from peer.gateways.holds import is_freed
+from peer.gateways.polls import Ask
 from peer.gateways.references import meanings
 from peer.node import Peer, opener_of
 from peer.origins.source import first_bound
@@ -91,29 +92,40 @@ class Names:
         self._present: dict[bytes, int] = {}
         """The moment of the look-up since which each held content is known to exist."""
 
-    def place(self, path: str) -> VersionEntry | None:
+    def place(self, path: str, ask: Ask = Ask.LISTING) -> VersionEntry | None:
         """Return the file or directory that ``path`` means, or None if no version contains it."""
         insides = meanings(path)
         for name, inside in insides.items():
             if (content := parse_content_hex(name)) is not None:
                 return self._inside(content, inside)
-        if (place := self._in_known(insides)) is not None:
+        if (place := self._in_known(insides, ask)) is not None:
             return place
         found, asked = self._first_with_moment(list(insides))
-        return None if found is None else self._in_version(found, asked, insides[found.asked])
+        return None if found is None else self._in_version(found, asked, insides[found.asked], ask)
 
-    def _in_version(self, found: Resolved, asked: int, inside: str) -> VersionEntry | None:
+    def _in_version(
+        self, found: Resolved, asked: int, inside: str, ask: Ask
+    ) -> VersionEntry | None:
         if self.scans is not None:
             if switch := LOADS.get(found.asked) or self.peer.host.switching_to(found.asked):
                 found = replace(found, content=switch.content, record=switch)
             numbered = partial(self._numbered, found.asked)
             is_gone = partial(self._is_gone, found, asked)
             found = self.scans.version(
-                found, asked, numbered, is_switch=switch is not None, is_gone=is_gone
+                found,
+                asked,
+                numbered,
+                is_switch=switch is not None,
+                is_gone=is_gone,
+                path=inside,
+                ask=ask,
             )
         if found.record is None:
             return None
-        return self._inside(found.content, inside) if inside else self._top(found.record)
+        place = self._inside(found.content, inside) if inside else self._top(found.record)
+        if self.scans is not None and place is not None and place.size is None:
+            self.scans.note_load(found.asked)
+        return place
 
     def _is_gone(self, found: Resolved, asked: int, content: bytes) -> bool:
         """Return whether ``content`` is dropped, and no host has it. The trackers are asked once
@@ -147,12 +159,19 @@ class Names:
                 return count
         return lambda _: None
 
+    def opened(self, path: str) -> Callable[[bool], None]:
+        """Count an open file as unread (:meth:`Scans.opened`)."""
+        for name in meanings(path):
+            if self.scans is not None and (finish := self.scans.opened(name)) is not None:
+                return finish
+        return lambda _: None
+
     def _known(self, name: str) -> _LookUp | None:
         one = self._lookups.get(name)
         is_valid = one and one.until_s > time.monotonic() and not is_outdated(name, one.asked)
         return one if is_valid else None
 
-    def _in_known(self, insides: dict[str, str]) -> VersionEntry | None:
+    def _in_known(self, insides: dict[str, str], ask: Ask) -> VersionEntry | None:
         """Resolve a path from a cached look-up, or return None if that is not possible.
 
         ``insides`` maps each candidate name to the rest of the path. Each file's path could be a
@@ -161,7 +180,7 @@ class Names:
         for name, inside in insides.items():
             if (known := self._known(name)) and known.found is not None:
                 is_sure = inside and "@" not in name and self._is_alone(known.found)
-                return self._in_version(known.found, known.asked, inside) if is_sure else None
+                return self._in_version(known.found, known.asked, inside, ask) if is_sure else None
             if known is None and last_push(name).version:
                 return None
         return None
@@ -180,7 +199,7 @@ class Names:
         return is_alone
 
     def info(self, path: str) -> Info | None:
-        if (place := self.place(path)) is not None:
+        if (place := self.place(path, Ask.SIZE)) is not None:
             return place.info(path)
         if self._ends_at(path) is not None:
             return None

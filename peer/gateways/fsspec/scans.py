@@ -6,7 +6,8 @@ Rules
 * A process and its forked children are a *family*. A call in any of them counts for all. After a
   pause, the first one that goes on chooses the version for all.
 * A process leaves the scan for itself alone: by a switch, because a server that reloads must get
-  the version of the switch; by its own push; and by ``invalidate_cache``.
+  the version of the switch; by its own push; by ``invalidate_cache``; and if its family only polls
+  one file (:mod:`peer.gateways.polls`).
 * A scan that was in use during such a push goes on, until the thread that has pushed reads.
 * A scan ends with its version. Each thread that was reading it fails once, and then gets the
   present version.
@@ -27,12 +28,14 @@ from weakref import WeakKeyDictionary
 
 from peer.fleet.own_changes import is_outdated_on_request, last_push, moment
 from peer.gateways.holds import BEHIND_S, PAUSE_S, Hold, VersionGone
+from peer.gateways.polls import Ask, Poll
 from peer.transfer.download.request import Resolved
 from tracker_raft.support.bounded import drop_oldest
 from tracker_raft.support.output.last_resort import always_heard
 
 REFERENCES_MAX: Final = 10_000
-_ASKED, _READ, _VERSION, _FIELDS = range(4)
+_ASKED, _READ, _VERSION, _POLLED, _FIELDS = range(5)
+_NO_PATH, _LOAD = 0, -1
 
 _log = always_heard(logging.getLogger(__name__))
 
@@ -42,6 +45,13 @@ def version_gone() -> VersionGone:
         "its version was dropped while this process read it. Call fs.invalidate_cache() and begin "
         "again; a tag of your own keeps a version for a long scan"
     )
+
+
+def _polled(poll: Poll) -> int:
+    """Return the path of a poll as a number that fits into the memory of a family."""
+    if poll.is_load:
+        return _LOAD
+    return _NO_PATH if poll.path is None else hash(poll.path) % 2**52 + 1
 
 
 _Threads = WeakKeyDictionary[object, tuple[bytes, float]]
@@ -54,7 +64,8 @@ class _Scan:
     """The moment of the look-up with which it began."""
     hold: Hold
     family: memoryview[float] | None = None
-    """The times of the hold and the version, in memory that the family shares since a fork."""
+    """The times of the hold, the version and the polled path, in memory that the family shares
+    since a fork."""
     used: int = 0
     """The moment of its last call."""
     threads: _Threads = field(default_factory=WeakKeyDictionary)
@@ -78,6 +89,17 @@ class _Scan:
             family[_VERSION] = self.version
             family[_ASKED] = max(family[_ASKED], self.hold.asked_s)
             family[_READ] = max(family[_READ], self.hold.read_s)
+            if (own := _polled(self.hold.poll)) != _NO_PATH:
+                family[_POLLED] = own if family[_POLLED] in (_NO_PATH, own) else _LOAD
+
+    def is_behind(self, found: Resolved) -> bool:
+        return found.content != self.found.content and found.tag_version != self.version
+
+    def is_poll_due(self, found: Resolved, path: str, ask: Ask, now_s: float) -> bool:
+        if found.age_s is not None or not self.is_behind(found) or self.hold.is_gone:
+            return False
+        is_load = self.family is not None and self.family[_POLLED] == _LOAD
+        return not is_load and self.hold.poll.is_due(path, ask, now_s)
 
     def version_in_use(self, now_s: float) -> int | None:
         """Return the version that this process or its family is reading, or None after a pause."""
@@ -108,16 +130,24 @@ class Scans:
         *,
         is_switch: bool = False,
         is_gone: Callable[[bytes], bool] = lambda _: False,
+        path: str = "",
+        ask: Ask = Ask.LISTING,
     ) -> Resolved:
         """Return the version to read, where the look-up at the moment ``asked`` has ``found`` one.
-        ``numbered`` resolves another version of its name, if that is still published. Raises
-        :class:`VersionGone` if this thread was reading a version that ``is_gone``."""
+        ``numbered`` resolves another version of its name, if that is still published. The caller
+        will ``ask`` for ``path`` in it. Raises :class:`VersionGone` if this thread was reading a
+        version that ``is_gone``."""
         scan = self._scans.get(found.asked)
         chosen = None if scan is None else scan.version_in_use(self._now_s())
         theirs = numbered(chosen) if scan and chosen and chosen != scan.version else None
         with self._lock:
             scan = self._scan(found, asked, theirs, is_switch)
+            if scan.is_poll_due(found, path, ask, self._now_s()):
+                del self._scans[found.asked]
+                scan = self._scan(found, asked, None, is_switch)
             scan.hold.asked_s = now_s = self._now_s()
+            scan.hold.poll.note(path, ask, now_s)
+            scan.hold.poll.note_version(is_behind := scan.is_behind(found), now_s)
             scan.used = moment()
             scan.tell_family()
             thread, held = threading.current_thread(), scan.found.content
@@ -125,7 +155,6 @@ class Scans:
             if content != held and now_s - used_s < PAUSE_S:
                 raise version_gone()
             scan.threads[thread] = held, now_s
-            is_behind = found.content != scan.found.content and found.tag_version != scan.version
             is_due = scan.hold.is_warning_due(is_behind, now_s)
         if held != found.content and is_gone(held):
             self.end(held, found.asked)
@@ -161,6 +190,8 @@ class Scans:
         else:
             scan = None
         if scan is None:
+            if family is not None and theirs is None:
+                family[_POLLED] = _NO_PATH
             found = theirs if theirs and family is not None and not is_switch else found
             scan = _Scan(found, asked, Hold(found.content, 0, now_s, now_s), family, 0, threads)
             scan.tell_family(chooses=True)
@@ -183,6 +214,30 @@ class Scans:
                 scan.tell_family()
 
         return count
+
+    def note_load(self, reference: str) -> None:
+        """Note that this process has looked at a directory of ``reference``, so it is no poller."""
+        with self._lock:
+            if (scan := self._scans.get(reference)) is not None:
+                scan.hold.poll.is_load = True
+                scan.tell_family()
+
+    def opened(self, reference: str) -> Callable[[bool], None] | None:
+        """Count an open file of ``reference`` as unread. Return the function that ends this, and
+        learns whether only a part was read. None means that there is no scan."""
+        scan = self._scans.get(reference)
+        if scan is None or scan.version_in_use(self._now_s()) is None:
+            return None
+
+        def finish(is_part: bool) -> None:
+            with self._lock:
+                scan.hold.poll.unread_files -= 1
+                scan.hold.poll.is_load |= is_part
+                scan.tell_family()
+
+        with self._lock:
+            scan.hold.poll.unread_files += 1
+        return finish
 
     def before_fork(self) -> None:
         with self._lock:

@@ -17,6 +17,7 @@ from peer.content.tree import is_one_file
 from peer.fetching.resolver import Resolved
 from peer.gateways.access import Access
 from peer.gateways.holds import Hold, Holds, VersionGone, is_dropped, is_freed
+from peer.gateways.polls import Ask
 from peer.gateways.reader import AgentReader
 from peer.gateways.references import divisions
 from peer.gateways.s3.calls import KEYS_MAX, ListObjects
@@ -98,10 +99,11 @@ class Bucket:
         """A reference of this request that resolved to the version that this host runs instead of
         the tag's version, if any."""
 
-    def find(self, key: str) -> tuple[ResolvedKey, Object]:
+    def find(self, key: str, ask: Ask) -> tuple[ResolvedKey, Object]:
         """Resolve an S3 key to its version and object. Raises :class:`NotFound` and
         :class:`Forbidden`."""
-        place = self._place(key)
+        place = self._place(key, ask)
+        self._holds.note(place.hold, place.path, ask)
         size = self._index(place).file(place.path).size
         return place, place.object(place.path, size)
 
@@ -121,23 +123,24 @@ class Bucket:
             "only the agent's user may read this; 'agent --s3-names PREFIX' opens names"
         )
 
-    def _place(self, key: str) -> ResolvedKey:
+    def _place(self, key: str, ask: Ask = Ask.LISTING) -> ResolvedKey:
         if not self._may_read(key):
             raise self._denied()
         if not is_plain_path(key):
             raise NotFound("a key must have no empty, '.' or '..' segment")
-        found, path = self._reader.resolve(key, or_bound=True)
+        found, path = self._resolve(key)
         if not self._may_read(found.asked):  # a shorter name than the opened one
             raise NotFound(
                 "no published name, version or tag matches; 'p2p-cluster ls' lists the names"
             )
         # After a return, the server must not load the failed version again.
         is_held_back = found.tag_version is not None
+        is_polled = self._holds.is_poll_due(self._load, found.asked, path, ask)
         hold = self._holds.keep(
             self._load,
             found.asked,
             found.content,
-            overrides=is_held_back,
+            overrides=is_held_back or (is_polled and found.age_s is None),
             record=None if is_held_back else found.record,
         )
         if hold.content != found.content and not found.is_local and self._is_gone(hold.content):
@@ -148,6 +151,16 @@ class Bucket:
             self.held_back = found
         is_local = found.is_local or found.record is None
         return ResolvedKey(found.asked, path, hold, is_local, record, found.age_s is not None)
+
+    def _resolve(self, key: str) -> tuple[Resolved, str]:
+        """A load keeps its version anyway, so it does not wait long for silent trackers. Many
+        clients would give up first."""
+        if any(self._holds.find(self._load, one) for one, _ in divisions(key)):
+            with suppress(Unavailable):
+                found, path = self._reader.resolve(key, or_bound=True, is_hurried=True)
+                if found.age_s is None or self._holds.find(self._load, found.asked):
+                    return found, path
+        return self._reader.resolve(key, or_bound=True)
 
     def _is_gone(self, content: bytes) -> bool:
         # With identity, the agent fetches only contents that have a name.
@@ -214,6 +227,7 @@ class Bucket:
         after = call.after[len(top) :] if call.after.startswith(top) else ""
         for path, file in index.walk(prefix[len(top) :], after=after, delimiter=call.delimiter):
             if not (longer and self._is_hidden(top + path, longer)):
+                self._holds.note(place.hold, path, Ask.LISTING)
                 yield Prefix(top + path) if file is None else place.object(path, file.size)
 
     def _names_below(self, directory: str) -> set[str]:
@@ -252,7 +266,10 @@ class Bucket:
         else:
             index = self._listed_index(place, call)
             size, is_file = index.manifest.size, index.is_file
-        return place.object("", size) if is_file else Prefix(f"{reference}/")
+        if not is_file:
+            return Prefix(f"{reference}/")
+        self._holds.note(place.hold, "", Ask.LISTING)
+        return place.object("", size)
 
     def _references(self, prefix: str, call: ListObjects) -> Iterator[Entry]:
         name, found = prefix.partition("@")[0], set[str]()

@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from email.utils import mktime_tz, parsedate_tz
 from typing import Final
 
+from peer.gateways.polls import Ask
 from peer.gateways.s3.options import BUCKET
 from tracker_raft.errors import P2PError
 from tracker_raft.support.http.messages import Request
@@ -164,6 +165,14 @@ def access_key(request: Request) -> str:
     signed = request.query.get("X-Amz-Credential") or request.query.get("AWSAccessKeyId")
     text = f"Credential={signed[0]}" if signed else request.headers.get("authorization", "")
     return found[1] if (found := _ACCESS_KEY.search(text)) else ""
+
+
+def ask_of(request: Request, call: GetObject) -> Ask:
+    """Return what a request wants of its object. One that insists on a version is like a range."""
+    insists = not request.headers.keys().isdisjoint(("if-match", "if-unmodified-since"))
+    if request.range or call.part is not None or insists:
+        return Ask.RANGE
+    return Ask.SIZE if request.method == "HEAD" else Ask.WHOLE
 
 
 def as_etag_conditions(headers: Mapping[str, str], tag: str, modified_s: int) -> dict[str, str]:

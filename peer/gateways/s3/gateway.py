@@ -109,7 +109,7 @@ class S3Gateway:
                 return documents.location()
 
     def _object(self, request: Request, bucket: Bucket, call: GetObject) -> Response:
-        place, found = bucket.find(call.key)
+        place, found = bucket.find(call.key, ask := calls.ask_of(request, call))
         conditions = calls.as_etag_conditions(request.headers, found.tag, found.modified_s)
         request = replace(request, headers=conditions)
         headers = [("Last-Modified", formatdate(found.modified_s, usegmt=True))]
@@ -127,6 +127,8 @@ class S3Gateway:
                 response.status, _UNMET[response.status], message, ActualObjectSize=size
             )
             return documents.error(error, request.path, *response.headers)
+        if response.status == 206 and response.length != found.size:
+            self._holds.note(place.hold, place.path, ask, is_part=True)
         if request.method == "HEAD" or not response.length:
             return response
         is_rest = response.status == 206 and not request.range.startswith("bytes=0-")

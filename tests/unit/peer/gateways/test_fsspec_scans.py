@@ -9,6 +9,7 @@ import pytest
 
 from peer.fleet import own_changes
 from peer.gateways.holds import BEHIND_S, PAUSE_S, VersionGone
+from peer.gateways.polls import OUTDATED_S, Ask
 from peer.transfer.download.request import Resolved
 
 scans = pytest.importorskip("peer.gateways.fsspec.scans")
@@ -32,7 +33,7 @@ class Process:
         self.scans.before_fork()
         child = Process(self.clock)
         child.scans._scans = {
-            key: replace(one, hold=copy.copy(one.hold), threads=one.threads.copy())
+            key: replace(one, hold=copy.deepcopy(one.hold), threads=one.threads.copy())
             for key, one in self.scans._scans.items()
         }
         child.scans.in_child()
@@ -114,3 +115,11 @@ def test_each_worker_fails_once_on_a_dropped_version_and_all_agree_afterwards(pa
         with pytest.raises(VersionGone):
             process.reads(tagged, is_gone=b"\1".__eq__)
         assert process.reads(tagged, is_gone=b"\1".__eq__) == 2
+
+
+@pytest.mark.parametrize(("path", "version"), [("a", 2), ("b", 1)])
+def test_a_process_polls_only_while_its_workers_read_no_other_file(path, version):
+    (parent := Process()).reads(1, path="a", ask=Ask.WHOLE)
+    parent.fork().reads(1, path=path, ask=Ask.WHOLE)
+    polled = [parent.reads(2, OUTDATED_S / 2, path="a", ask=Ask.WHOLE) for _ in range(2)]
+    assert polled == [1, version]
