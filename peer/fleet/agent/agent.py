@@ -8,7 +8,7 @@ from __future__ import annotations
 import logging
 import math
 from collections.abc import Callable, Mapping
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Final, NoReturn, Self
 
@@ -24,11 +24,13 @@ from peer.fleet.agent.paths import ASK_S, PlacedPaths
 from peer.fleet.agent.reports import with_zone
 from peer.fleet.agent.shell_commands import LOCKS
 from peer.fleet.agent.signers import SignersLabel
+from peer.fleet.agent.silences import follow_silences
 from peer.fleet.agent.switch_commands import SwitchCommands
 from peer.fleet.agent.transfers import PeerTransfers
 from peer.fleet.agent.watchdog import Watchdog
 from peer.fleet.agent.workers import Workers
 from peer.fleet.store import ContentStore, Upkeep
+from peer.fleet.store.layout import StoreLayout
 from peer.fleet.store.local.directory import Readers
 from peer.fleet.store.local.location import advertised
 from peer.fleet.store.reserve_watch import watch_reserve
@@ -87,6 +89,8 @@ class Agent:
             self._store, self._all_tasks = store, peer.scope
             self.watchdog = Watchdog(store.directory, socket, trackers.identity, peer.scope)
             peer.own_store(store)
+            with suppress(OSError):  # a new store has no files, and nobody writes a read-only one
+                StoreLayout(store.directory, store.disk).protect_files()
             self.paths = PlacedPaths(
                 store,
                 peer.host.cluster,
@@ -127,6 +131,7 @@ class Agent:
             watch_reserve(store, self.scope, on_event)
             store.loans.is_downloaded = fetcher.sources.service.is_downloaded
             heartbeat = self.core.heartbeat
+            peer.host.silence = follow_silences(self.scope, socket, peer.host.cluster, heartbeat)
             if (lease := fetcher.sources.service.start().lease) is not None:
                 heartbeat.on_renewed = lease.renewed
             dropped = DroppedVersions(store, trackers, RETURN_S, lambda: heartbeat.drops)
