@@ -15,7 +15,7 @@ from peer.cli.uninstalling.items import Item, Shape, entries
 from peer.cli.uninstalling.remains import Remain, of_node
 from peer.files import hash_cache
 from peer.fleet.agent.process import AgentProcess, agent_of, served_stores
-from peer.fleet.agent_socket.location import connect, sockets_of
+from peer.fleet.agent_socket.location import connect, silence_beside, sockets_of
 from peer.fleet.cli import store_layouts
 from peer.fleet.store.layout import FORMAT
 from peer.fleet.store.local.directory import PATHS
@@ -185,6 +185,7 @@ def _find_runtime(found: Survey, agent: str | None) -> None:
             continue
         trees = [socket] if _is_own_socket(socket) else []
         trees += [Path(f"{socket}.store")] if store else []
+        trees += filter(os.path.isfile, [silence_beside(socket)])
         if trees:
             found.data.append(Item("socket", socket, trees))
     keys = mounted.TEMPORARY / f"{APP}-keys-{os.geteuid()}"
