@@ -27,6 +27,7 @@ from tracker_raft.errors import (
     ShuttingDown,
     UnknownOperation,
 )
+from tracker_raft.identity.known_founding import KnownFounding
 from tracker_raft.protocol.commands import FileRecord
 
 Trackers: TypeAlias = TrackerClient
@@ -76,6 +77,11 @@ def serve_all_users(trackers: Trackers) -> bool:
     """Whether the trackers have said that they serve every user of their machine."""
     requester = getattr(trackers, "_requester", None)
     return requester is not None and bool(requester.rotation.is_open)
+
+
+def known_founding_of(trackers: Trackers) -> KnownFounding | None:
+    """Return the client's memory of its founding, or None for a caller's own kind of client."""
+    return getattr(getattr(trackers, "_requester", None), "founding", None)
 
 
 def _nothing(*_: object, **__: object) -> tuple[()]:

@@ -68,6 +68,11 @@ def _has_joined(own: Credentials) -> bool:
     return not (is_beside and any(own.directory.parent.glob(of_trackers)))
 
 
+def has_last_word(own: Credentials) -> bool:
+    """Whether the founding of ``own`` replaces one that this machine has known before."""
+    return kept_by(own).is_chosen or not _has_joined(own)
+
+
 class KnownFounding:
     """The founding that one client accepts. ``own`` is its identity, if it has one. Thread-safe."""
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import shlex
 import sys
 from collections.abc import Callable, Iterator
@@ -23,7 +22,7 @@ from tracker_raft.cli.selection import (
 from tracker_raft.errors import LocalError
 from tracker_raft.support.output.printing import echo, print_table
 from tracker_raft.support.output.units import size
-from tracker_raft.support.system.own_files import user_name
+from tracker_raft.support.system.own_files import is_own_directory, user_name
 from tracker_raft.support.system.user_dirs import (
     user_cache,
     user_config,
@@ -81,8 +80,9 @@ def uninstall(
     from peer.fleet.cli.last_copies import warnings_for
 
     for store in stores:
-        if store.exists() and (owner := store.stat().st_uid) != os.geteuid():
-            raise LocalError(f"{store} belongs to user {user_name(owner)}; run this as that user")
+        if store.exists() and not is_own_directory(status := store.stat()):
+            owner = user_name(status.st_uid)
+            raise LocalError(f"{store} belongs to user {owner}; run this as that user")
         if not (store_layouts.is_store(store) or store_layouts.store(store).trees):
             raise click.BadParameter(f"there is no store in {store}", param_hint="--store")
     data_dir, agent, identity = data_dir_given(), None, None

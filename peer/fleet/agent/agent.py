@@ -30,6 +30,7 @@ from peer.fleet.agent.transfers import PeerTransfers
 from peer.fleet.agent.watchdog import Watchdog
 from peer.fleet.agent.workers import Workers
 from peer.fleet.store import ContentStore, Upkeep
+from peer.fleet.store.founding import tie_to_founding
 from peer.fleet.store.layout import StoreLayout
 from peer.fleet.store.local.directory import Readers
 from peer.fleet.store.local.location import advertised
@@ -88,6 +89,7 @@ class Agent:
         with ExitStack() as ends:
             self._store, self._all_tasks = store, peer.scope
             self.watchdog = Watchdog(store.directory, socket, trackers.identity, peer.scope)
+            tie_to_founding(store.directory, trackers)
             peer.own_store(store)
             with suppress(OSError):  # a new store has no files, and nobody writes a read-only one
                 StoreLayout(store.directory, store.disk).protect_files()

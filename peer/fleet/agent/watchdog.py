@@ -18,6 +18,11 @@ from tracker_raft.identity.credentials import Credentials
 STORE_PARTS: Final = OWNER_NAME, "contents", "files", "incoming", "removed"
 
 
+class Rejoined(LocalError):
+    """The host has a new key, and no tracker answers the agent with its old one. A repeat helps
+    with a new peer, which ``p2p-cluster agent`` starts by itself."""
+
+
 class Watchdog:
     """Watches a store, a socket, and the loops of ``scope``."""
 
@@ -54,7 +59,7 @@ class Watchdog:
             raise LocalError(f"the agent has lost its thread {lost[0]!r}; start it again")
 
     def check_identity(self) -> None:
-        """Raise :class:`LocalError` if the host has a new key because it has joined again, as after
+        """Raise :class:`Rejoined` if the host has a new key because it has joined again, as after
         a restore of the trackers. The peer id of an agent belongs to its key."""
         if self._identity is None:
             return
@@ -62,6 +67,4 @@ class Watchdog:
         with suppress(P2PError):  # it is being replaced
             key = Credentials(directory).principal.key
         if key != self._identity[1]:
-            raise LocalError(
-                f"no tracker answers the agent, and {directory} has a new key; start it again"
-            )
+            raise Rejoined(f"no tracker answers the agent, and {directory} has a new key")

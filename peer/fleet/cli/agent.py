@@ -268,6 +268,7 @@ def agent(
         return background.detach(arguments, cluster_meant(options["trackers"]).agent)
 
     from peer.fleet.agent.heartbeat import Cloned
+    from peer.fleet.agent.watchdog import Rejoined
 
     outputs.serve()
 
@@ -289,6 +290,8 @@ def agent(
             return _run(announce, **options)
         except Cloned as error:
             echo(f"{error}; this agent restarts with a new id", err=True)
+        except Rejoined as error:
+            echo(f"{error}; this agent restarts with that key", err=True)
 
 
 def _settles(core: AgentCore) -> bool:

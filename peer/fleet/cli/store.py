@@ -256,12 +256,14 @@ def gc(limit: int | None, store: Path | None, trackers: str | None, as_json: boo
     """
     # Imported here: it loads what the other commands of the store do not need.
     from peer.fleet.agent.guard import TrackerGuard
+    from peer.fleet.store.founding import tie_to_founding
     from peer.fleet.store.local.holder import holders_of
 
     opened = _open(store)
     with ExitStack() as ends:
         if limit is not None and opened.used_bytes() > limit and holders_of(opened.directory):
             client = ends.enter_context(TrackerClient(settings=cluster_meant(trackers)))
+            tie_to_founding(opened.directory, client)
             opened.guard_by(TrackerGuard(opened.directory, client))
         known, before = _Versions(opened), opened.contents()
         freed, staying, excess = opened.collect(limit)

@@ -26,7 +26,7 @@ _STORED: Final[Shape] = {
     "files/": {"[0-9a-f]{2}/": _BY_ID},
     UNFINISHED: None,
 }
-_STORE_FILES: Final[Shape] = {"lock|placed|holder|agent|lending": None, "format": None}
+_STORE_FILES: Final[Shape] = {"lock|placed|holder|founding|agent|lending": None, "format": None}
 _HUB: Final[Shape] = {
     "hub/": {
         "(answers|sent)/": _BY_ID_FIRST,

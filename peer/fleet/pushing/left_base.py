@@ -12,7 +12,6 @@ Rules
 from __future__ import annotations
 
 import logging
-import os
 from collections.abc import Callable, Mapping
 from concurrent.futures import Future, wait
 from enum import Enum
@@ -29,6 +28,7 @@ from peer.transfer.download.downloader import Cancelled
 from tracker_raft.errors import LocalError, P2PError
 from tracker_raft.protocol.commands import FileRecord
 from tracker_raft.support.system import real_time as time
+from tracker_raft.support.system.own_files import is_own_directory
 
 BYTES_MIN: Final = 32 * 1024
 """The size below which a version is never sent as a delta."""
@@ -132,7 +132,7 @@ class LeftBase:
     def _is_foreign(self) -> bool:
         """Whether the store belongs to another user. Not even root writes into it."""
         try:
-            return Path(str(self._agent.get("store"))).stat().st_uid != os.geteuid()
+            return not is_own_directory(Path(str(self._agent.get("store"))).stat())
         except OSError as error:
             return isinstance(error, PermissionError)
 

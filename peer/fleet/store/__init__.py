@@ -30,7 +30,8 @@ Modules, in reading order
    :class:`.store.ContentStore`, which joins the modules below.
 2. :mod:`.files` computes the keys. :mod:`.reasons` lists why a content stays, and :mod:`.eviction`
    chooses among the others. :mod:`.reserve` reads the setting, and :mod:`.refusal` says why there
-   is no room. All are pure. :mod:`.consent` agrees the choice with the trackers.
+   is no room. All are pure. :mod:`.consent` agrees the choice with the trackers, and
+   :mod:`.founding` keeps those of another founding out.
 3. :mod:`.disk` is the one way to the disk, and :mod:`.under_way` lists the calls that wait for it.
    :mod:`.disk_traffic` tells a busy disk from one that hangs.
 4. :mod:`.inventory` reads what is stored, :mod:`.catalog` keeps that in memory, and :mod:`.pieces`

@@ -22,6 +22,7 @@
     placed                   the ids of the contents that are placed here, one in a line
     holder                   under which peer id trackers count its copies
                              (:mod:`peer.fleet.agent.guard`)
+    founding                 the founding of its cluster (:mod:`.founding`)
     switches/                the agent's journal (:mod:`.local.journal`)
     links/                   the last versions of each link (:mod:`.local.link_history`)
     lending                  a named pipe to the running agent

@@ -5,14 +5,20 @@ from __future__ import annotations
 import json
 import os
 import re
+import shutil
 import signal
+import subprocess
+from contextlib import ExitStack, closing
 
 import pytest
 from fleet.agent_world import socket_directory
-from peer_limits import command
+from instances import Instances
+from peer_limits import command, command_line
 from waiting import wait_until
 
+from tracker_raft import join, new_secret
 from tracker_raft.cluster.state import ProcessMark
+from tracker_raft.raft.reconfiguration import history_keeper
 
 pytestmark = pytest.mark.full
 
@@ -67,3 +73,48 @@ def test_an_agent_in_the_background_from_start_to_uninstall(run, tmp_path):
     assert agent.process() is None
     assert [one.name for one in tmp_path.rglob("*") if not one.is_dir()] == ["weights"]
     assert not first.exists()
+
+
+def test_an_agent_stays_with_its_founding_until_its_user_chooses_another(
+    run, tmp_path, monkeypatch
+):
+    """Broken: it removes the paths and copies that an empty cluster does not know."""
+    monkeypatch.setattr(history_keeper, "MEMBERS_WAIT_S", 0.0)
+    (tmp_path / "weights").write_text("1")
+    start = "agent", "--store", tmp_path / "store", "--paths", tmp_path / "paths"
+    log = tmp_path / "agent.err"
+
+    def has_refused():
+        return "is of another founding" in log.read_text()
+
+    with closing(Instances(tmp_path, secret=new_secret())) as service, ExitStack() as ends:
+
+        def agent():
+            with log.open("w") as file:
+                process = subprocess.Popen(command_line(*start), stdout=file, stderr=file)
+            ends.enter_context(process)
+            ends.callback(process.kill)
+            return process
+
+        (first,) = service.found("a")
+        own = join(first.invite("operator"))
+        running = agent()
+        wait_until(lambda: [*first.client.agents()], "the trackers know the agent")
+        run("push", tmp_path / "weights", "--name", "a")
+        run("place", "a")
+        wait_until((tmp_path / "paths" / "a").exists, "the path is there")
+
+        service.lose_disk("a")
+        (empty,) = service.found("a")
+        wait_until(has_refused, "the agent refuses the new cluster")
+        running.terminate()
+        running.wait()
+        shutil.rmtree(own.directory)  # as in a container, which joins at each start
+        join(empty.invite("operator"))
+        agent()
+        wait_until(has_refused, "the store knows the first founding")
+        assert "join --replace" in log.read_text() and not [*empty.client.agents()]
+        assert (tmp_path / "paths" / "a").read_text() == "1"
+
+        run("join", "--replace", empty.invite("operator"))
+        wait_until(lambda: [*empty.client.agents()], "the agent has gone over")
