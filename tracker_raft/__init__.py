@@ -22,7 +22,8 @@ Applications use these calls of :class:`TrackerClient`::
 :class:`AsyncTrackerClient` has the calls that read, tag and place, for asyncio.
 
 :class:`TrackerNode` runs a tracker inside your program, with a secret from :func:`new_secret`.
-:func:`join` joins a cluster as a user.
+:func:`join` joins a cluster as a user. :func:`take_backup`, :func:`restore` and :func:`recover`
+are for disasters.
 
 Tests use ``kill``, ``pause``, ``resume`` and ``restart`` of :class:`Cluster`. An error says whether
 the operation happened: :class:`Refused` (no), :class:`Unavailable` (no, but try again) or
@@ -79,6 +80,14 @@ from tracker_raft.versions import SOFTWARE
 
 if TYPE_CHECKING:
     from tracker_raft.admin.backup.authorities import secret_of as secret_of
+    from tracker_raft.admin.backup.recover import NodeEvidence as NodeEvidence
+    from tracker_raft.admin.backup.recover import RecoveredCluster as RecoveredCluster
+    from tracker_raft.admin.backup.recover import examine_survivor as examine_survivor
+    from tracker_raft.admin.backup.recover import recover as recover
+    from tracker_raft.admin.backup.restore import Restored as Restored
+    from tracker_raft.admin.backup.restore import restore as restore
+    from tracker_raft.admin.backup.take import Backup as Backup
+    from tracker_raft.admin.backup.take import take_backup as take_backup
     from tracker_raft.client import AgentRecord as AgentRecord
     from tracker_raft.client import Assignment as Assignment
     from tracker_raft.client import Assignments as Assignments
@@ -165,6 +174,7 @@ if TYPE_CHECKING:
     from tracker_raft.identity.secret import new_secret as new_secret
     from tracker_raft.identity.signer_trust import SignerTrust as SignerTrust
     from tracker_raft.node.tracker_node import TrackerNode as TrackerNode
+    from tracker_raft.protocol.backup_format import BackupHead as BackupHead
     from tracker_raft.protocol.changes import Change as Change
     from tracker_raft.protocol.changes import ChangeKind as ChangeKind
     from tracker_raft.protocol.commands import AccessRole as AccessRole
@@ -220,6 +230,10 @@ else:
             "identity.credentials": "Credentials",
             "identity.secret": "new_secret",
             "admin.backup.authorities": "secret_of",
+            "admin.backup.recover": "NodeEvidence RecoveredCluster examine_survivor recover",
+            "admin.backup.restore": "Restored restore",
+            "admin.backup.take": "Backup take_backup",
+            "protocol.backup_format": "BackupHead",
             "identity.signer_trust": "SignerTrust",
             "protocol.meta": "Meta",
             "protocol.operation": "Operation",

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 import click
 
 from tracker_raft.admin.backup.take import DEADLINE_S, Backup, take_backup
+from tracker_raft.admin.backup.wording import as_command
 from tracker_raft.cli.common import APP, emit_json, error_text, given_path, json_option
 from tracker_raft.cli.selection import (
     cluster_meant,
@@ -33,7 +34,6 @@ from tracker_raft.support.system.stopping import stopped_by_signals
 if TYPE_CHECKING:
     from tracker_raft.admin.backup.restore import Restored
 
-NODES_DEFAULT = 3
 KEEP_DEFAULT = 24
 
 authorities_option = click.option(
@@ -111,7 +111,7 @@ def backup(
         outputs.serve(as_json=as_json)
     with TrackerClient(settings=cluster_meant(trackers)) as client:
         if every_s is None:
-            show(take_backup(client, file, overwrite=force, deadline_s=deadline_s))
+            show(as_command(take_backup)(client, file, overwrite=force, deadline_s=deadline_s))
         else:
             keep = keep or KEEP_DEFAULT
             _take_regularly(client, file, every_s, keep, deadline_s, authorities_from, show)
@@ -206,14 +206,6 @@ def save_authorities(file: Path, data_dir: Path | None, force: bool, as_json: bo
     echo("keep it secret and apart from the backups; save again after each 'rotate-ca'")
 
 
-def _one_backup(ctx: click.Context, param: click.Parameter, file: Path) -> Path:
-    if file.is_dir():
-        newest = max(file.glob("*.backup"), key=lambda one: one.stat().st_mtime, default=None)
-        example = f"; the newest one is {newest}" if newest else ""
-        raise click.BadParameter(f"{file} is a directory, expected a backup file{example}")
-    return file
-
-
 @click.command(
     short_help="Create a new cluster from a backup.",
     help="""\
@@ -241,7 +233,7 @@ def _one_backup(ctx: click.Context, param: click.Parameter, file: Path) -> Path:
       p2p-cluster node --data-dir /var/lib/p2p/n1 --id n1 --cluster p2p-b --member n1=...
     """,
 )
-@click.argument("file", type=click.Path(exists=True, path_type=Path), callback=_one_backup)
+@click.argument("file", type=click.Path(exists=True, path_type=Path))
 @click.option(
     "--data-dir",
     type=given_path,
@@ -254,7 +246,7 @@ def _one_backup(ctx: click.Context, param: click.Parameter, file: Path) -> Path:
     type=int,
     default=None,
     metavar="N",
-    help=f"Number of trackers on this machine: odd, 1 to 9.  [default: {NODES_DEFAULT}]",
+    help="Number of trackers on this machine: odd, 1 to 9.  [default: 3]",
 )
 @click.option("--base-port", type=int, metavar="P", help="As for 'up'. Default: free ports.")
 @click.option(
@@ -283,33 +275,20 @@ def restore(
     cluster: str | None,
     as_json: bool,
 ) -> None:
-    if one_node and cluster is None:
-        raise click.UsageError("--one-node needs --cluster NAME, the same on all machines")
-    if one_node and (nodes is not None or base_port is not None):
-        raise click.UsageError("--one-node cannot be combined with --nodes or --base-port")
-    if node is not None and not one_node:
-        raise click.UsageError("--id needs --one-node and --authorities FILE")
-    if node is not None and not authorities:
-        raise click.UsageError(
-            "--id needs --authorities FILE, the file that 'save-authorities' wrote. If you have no "
-            "such file, leave out --id; every host and user must then join again"
-        )
-    node = "n1" if node is None else node
     # Imported here: it loads the consensus code, which most commands do not need.
-    from tracker_raft.admin.backup.restore import restore_cluster, restore_node
+    from tracker_raft.admin.backup import restore as restoring
 
     try:
-        if one_node:
-            made = restore_node(file, data_dir, str(cluster), authorities=authorities, node=node)
-        else:
-            made = restore_cluster(
-                file,
-                data_dir,
-                nodes or NODES_DEFAULT,
-                base_port=base_port,
-                cluster=cluster,
-                authorities=authorities,
-            )
+        made = as_command(restoring.restore)(
+            file,
+            data_dir,
+            authorities=authorities,
+            cluster=cluster,
+            one_node=one_node,
+            node=node,
+            nodes=nodes,
+            base_port=base_port,
+        )
     except Unsupported:
         raise
     except BadRequest as error:
@@ -325,7 +304,7 @@ def restore(
         f"made {head.made} at log entry {head.index}"
     )
     if one_node:
-        own = f" --id {node}" if authorities else ""
+        own = f" --id {node or restoring.NODE_DEFAULT}" if authorities else ""
         echo(
             f"start it with '{APP} node --data-dir {shlex.quote(str(data_dir))}{own} --cluster "
             f"{cluster} --listen HOST:PORT'. Give the address and the other options that the old "
@@ -344,11 +323,11 @@ def restore_here(
     secure: bool,
     authorities: Path | None = None,
 ) -> None:
-    """Create the cluster for ``up --restore``. Raises as ``restore_cluster``."""
-    from tracker_raft.admin.backup.restore import restore_cluster
+    """Create the cluster for ``up --restore``. Raises as :func:`tracker_raft.restore`."""
+    from tracker_raft.admin.backup import restore as restoring
 
-    made = restore_cluster(
-        file, directory, nodes, base_port=base_port, secure=secure, authorities=authorities
+    made = as_command(restoring.restore)(
+        file, directory, nodes=nodes, base_port=base_port, secure=secure, authorities=authorities
     )
     if secure:
         _explain(made)
@@ -362,9 +341,10 @@ def _explain(made: Restored) -> None:
             f"the authorities are the saved ones: hosts reconnect when a tracker runs at {where}",
             f"keys that you revoked since {made.head.made} are valid again: repeat '{APP} revoke'",
             "keys admitted since then work, but lack their roles in namespaces: grant them again",
-            "versions and tags from after the backup are lost, and hosts that saw them refuse the "
-            "older ones: publish those versions again with 'share --replace', and move those tags "
-            "again, or untag and tag them. Then restart the subscribers and shares that have ended",
+            "versions and tags from after the backup are lost. Hosts keep their newer copies until "
+            "you publish again with 'share --replace', or move the tag. With pinned signers, they "
+            "also refuse the older versions until then, and subscribers that have ended need a "
+            "restart",
             f"if you run agents: push those versions again. Stores keep their files only while "
             f"they have room, so run '{APP} store pin ID' for any that you cannot push again",
             f"keep the old trackers stopped; if one may come back, run '{APP} rotate-ca --now' "

@@ -9,9 +9,10 @@ from typing import TYPE_CHECKING
 
 import click
 
+from tracker_raft.admin.backup.wording import as_command
 from tracker_raft.cli.common import APP, emit_json, json_option
 from tracker_raft.cli.target import new_cluster_option
-from tracker_raft.errors import BadRequest, LocalError, Unsupported
+from tracker_raft.errors import BadRequest, Unsupported
 from tracker_raft.support.output.printing import echo_lines
 
 if TYPE_CHECKING:
@@ -27,7 +28,8 @@ if TYPE_CHECKING:
     start them: then nothing is lost. DATA_DIR is the directory of one stopped node, or of a stopped
     cluster of 'up'. The old data is kept beside the new data.
 
-    The new cluster has a new name. It refuses trackers of the old cluster, and they refuse it.
+    The new cluster has a new name. It refuses trackers of the old cluster, and they refuse it. The
+    keys of the trackers that it does not keep are revoked.
 
     \b
     Examples:
@@ -52,17 +54,16 @@ def recover(
     data_dir: Path, force: bool, node: str | None, cluster: str | None, as_json: bool
 ) -> None:
     # Imported here: it loads the consensus code, which most commands do not need.
-    from tracker_raft.admin.backup.recover import Recovery
+    from tracker_raft.admin.backup import recover as recovery
 
     try:
-        with Recovery(data_dir, node) as rescue:
-            if not as_json:
-                echo_lines(_evidence_text(rescue.evidence), err=True)
-            if not force:
-                if as_json:
-                    emit_json({"evidence": asdict(rescue.evidence), "recovered": None})
-                raise LocalError("nothing was done; --force creates the new cluster")
-            done = rescue.recover(cluster)
+        if not force:
+            evidence = as_command(recovery.examine_survivor)(data_dir, node=node)
+            if as_json:
+                emit_json({"evidence": asdict(evidence), "recovered": None})
+            else:
+                echo_lines(_evidence_text(evidence), err=True)
+        done = as_command(recovery.recover)(data_dir, force=force, node=node, cluster=cluster)
     except Unsupported:
         raise
     except BadRequest as error:
@@ -71,6 +72,7 @@ def recover(
         result = {"cluster": done.cluster, "nodes": done.nodes, "index": done.index}
         emit_json({"evidence": asdict(done.evidence), "recovered": {**result, "kept": done.kept}})
     else:
+        echo_lines(_evidence_text(done.evidence), err=True)
         echo_lines(_next_steps(data_dir, done))
 
 
@@ -108,8 +110,8 @@ def _next_steps(data_dir: Path, done: RecoveredCluster) -> list[str]:
         )
         lines.append(
             f"then add trackers with empty directories. With an identity, they join with a token "
-            f"from '{APP} invite --as tracker', and the keys of the lost trackers stay valid until "
-            f"you run '{APP} rotate-ca --now'"
+            f"from '{APP} invite --as tracker', and the lost trackers' keys are revoked. If others "
+            f"may read their disks, which have the authorities, run '{APP} rotate-ca --now'"
         )
         lines.append(
             "if the trackers have a secret, instead empty the other directories, and start all as "

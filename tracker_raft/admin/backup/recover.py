@@ -5,6 +5,8 @@ Rules
 * All data is verified before anything is written.
 * Nothing is destroyed. The old files of a directory are first linked into ``before-recovery-TIME``
   inside it. After a crash, a directory is either unchanged or refuses to start.
+* The keys of all trackers that are not kept are revoked, because their certificates would be valid
+  in the new cluster.
 * ``cluster.json`` is written last.
 """
 
@@ -15,18 +17,18 @@ import secrets
 import shutil
 import time
 from collections.abc import Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
 
 from tracker_raft.admin.backup.restore import other_name
+from tracker_raft.admin.backup.wording import naming_arguments
 from tracker_raft.cluster import Cluster, identities
 from tracker_raft.cluster.state import LAYOUT_NAME, Layout
 from tracker_raft.errors import BadRequest, Damaged, LocalError, NotFound, P2PError, Unsupported
 from tracker_raft.identity import own_clusters
 from tracker_raft.identity.credentials import DIRECTORY, Credentials
-from tracker_raft.identity.secret import MARKER
 from tracker_raft.raft.log.directory import Directory
 from tracker_raft.raft.log.head import NAME as HEAD_NAME
 from tracker_raft.raft.log.head import NAME_NEW as HEAD_NAME_NEW
@@ -35,6 +37,8 @@ from tracker_raft.raft.membership.known_identities import NAME as MEMBERS_NAME
 from tracker_raft.raft.snapshot.file import NAME as SNAPSHOT_NAME
 from tracker_raft.raft.startup.bootstrap import LastState, bootstrap, last_state, next_era
 from tracker_raft.raft.startup.data_directory import LOCK_NAME, REMOVED_NAME, owned
+from tracker_raft.support.arguments import checked
+from tracker_raft.support.as_json import AsJson
 from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system.durable import sync_directory
 
@@ -42,36 +46,127 @@ KEPT_PREFIX = "before-recovery-"
 
 
 @dataclass(frozen=True, slots=True)
-class NodeEvidence:
-    """The data of one node of a lost cluster, and how much of it is certain."""
+class NodeEvidence(AsJson):
+    """The data of one tracker of a lost cluster, and how much of it is certain.
+
+    Among several survivors, the newest log is the one with the highest ``(term, index)``.
+
+    Attributes:
+        node: The id of the tracker.
+        cluster: The name of the lost cluster.
+        directory: The tracker's data directory.
+        index: The index of the last entry in its log.
+        term: The term of that entry.
+        current_term: The highest term that the tracker has seen.
+        snapshot: The index of its snapshot, or 0 without one.
+        uncertain: The number of entries in its log that are not known to be committed.
+        files: The number of names.
+        versions: The number of their versions.
+        written: The time of the last write to its log or snapshot, in ISO 8601 and UTC.
+        age_s: The seconds since that write.
+    """
 
     node: str
     cluster: str
     directory: Path
     index: int
     term: int
-    """The term of the last entry in the node's log."""
     current_term: int
     snapshot: int
     uncertain: int
-    """The number of entries in the node's log that are not known to be committed."""
     files: int
     versions: int
     written: str
-    """The time of the last write to the node's log or snapshot, in ISO 8601 and UTC."""
     age_s: float
 
 
 @dataclass(frozen=True, slots=True)
-class RecoveredCluster:
-    """The new cluster that a recovery has made from one node of a lost cluster."""
+class RecoveredCluster(AsJson):
+    """The new cluster that :func:`recover` has made from one tracker of a lost cluster.
+
+    Attributes:
+        cluster: The name of the new cluster.
+        nodes: The ids of its trackers.
+        index: Its first log index.
+        kept: The directories and files that have the old data.
+        evidence: The data from which it was made.
+    """
 
     cluster: str
     nodes: tuple[str, ...]
     index: int
     kept: tuple[Path, ...]
-    """Directories and files with the old data."""
     evidence: NodeEvidence
+
+
+@checked
+def examine_survivor(data_dir: str | os.PathLike[str], *, node: str | None = None) -> NodeEvidence:
+    """Report what :func:`recover` would keep, as ``p2p-cluster recover`` does without ``--force``.
+
+    This changes nothing.
+
+    Args:
+        data_dir: The directory of a stopped tracker, or of a stopped :class:`Cluster`.
+        node: The tracker of such a cluster. None means the one with the newest log.
+
+    Returns:
+        The :class:`NodeEvidence` of that tracker.
+
+    Raises:
+        BadRequest: The cluster has no such ``node``.
+        NotFound: There is no data to recover.
+        LocalError: A tracker is running there, or the directory has no log or cannot be read.
+        Damaged: The data is corrupt.
+        Unsupported: A newer release has written it.
+
+    Example:
+        >>> Cluster.up(1, data_dir="stopped").down()
+        >>> report = examine_survivor("stopped")
+        >>> print(report.node, report.term, report.index)
+    """
+    with Recovery(Path(data_dir).expanduser(), node) as recovery:
+        return recovery.evidence
+
+
+@naming_arguments({"--force": "force=True", "--cluster": "cluster="})
+@checked
+def recover(
+    data_dir: str | os.PathLike[str],
+    *,
+    force: bool = False,
+    node: str | None = None,
+    cluster: str | None = None,
+) -> RecoveredCluster:
+    """Create a new cluster from the data of one tracker, as ``p2p-cluster recover`` does.
+
+    Use this only if a majority of the trackers is lost for good. Acknowledged writes that this
+    tracker never received are lost, and unacknowledged ones can appear. The keys of the trackers
+    that are not kept are revoked. The old data stays beside the new, and no tracker is started.
+
+    Args:
+        data_dir: The directory of a stopped tracker, or of a stopped :class:`Cluster`.
+        force: Accept that loss. Without it, the call changes nothing and raises.
+        node: The tracker of such a cluster. None means the one with the newest log.
+        cluster: The name of the new cluster, which must differ from the old one. None makes one up.
+
+    Returns:
+        The :class:`RecoveredCluster`.
+
+    Raises:
+        LocalError: ``force`` is not set, a tracker is running there, or a file cannot be written.
+        BadRequest: The cluster has no such ``node``, or ``cluster`` is the old name.
+        NotFound: There is no data to recover.
+        Damaged: The data is corrupt.
+        Unsupported: A newer release has written it.
+
+    Example:
+        >>> Cluster.up(1, data_dir="survivor").down()
+        >>> done = recover("survivor", force=True)
+    """
+    if not force:
+        raise LocalError("nothing was done; --force creates the new cluster")
+    with Recovery(Path(data_dir).expanduser(), node) as recovery:
+        return recovery.recover(cluster)
 
 
 class Recovery:
@@ -154,8 +249,7 @@ class Recovery:
         if self._layout is not None:
             places = [self._directory / node for node in self._layout.ids]
         kept: list[Path] = []
-        if self._layout is None:
-            self._revoke_lost_trackers()
+        self._revoke_lost_trackers(places)
         try:
             kept.extend(_set_aside(place, stamp) for place in places if place.is_dir())
             for place in places:
@@ -175,13 +269,19 @@ class Recovery:
         nodes = self._layout.ids if self._layout is not None else (self.evidence.node,)
         return RecoveredCluster(name, nodes, index, tuple(kept), self.evidence)
 
-    def _revoke_lost_trackers(self) -> None:
-        """With a secret, the other trackers return under their ids with new keys. So revoke their
-        old ones, whose certificates would stay valid, as a restore does."""
-        own = Credentials.found(self._source / DIRECTORY)
-        if own is not None and (own.directory / MARKER).exists():
-            machine = self._state.machine
-            machine._tables.access.revoke_other_trackers([own.principal.key], machine.time_ms)
+    def _revoke_lost_trackers(self, places: Sequence[Path]) -> None:
+        """Revoke the keys of all trackers but those in ``places``, as a restore does."""
+        machine = self._state.machine
+        access = machine._tables.access
+        keys = []
+        for place in places:
+            with suppress(Damaged):  # that tracker needs a new key anyway
+                if (own := Credentials.found(place / DIRECTORY)) is not None:
+                    keys.append(own.principal.key)
+        if not keys and self._layout is None:  # data that was set aside lacks its tracker's key
+            named = access.trackers(machine.time_ms)
+            keys = [key for key in named if access.tracker_of(key) == self.evidence.node]
+        access.revoke_other_trackers(keys, machine.time_ms)
 
     def _refound(self, place: Path, name: str) -> None:
         """Turn the node directory ``place`` into one of the new cluster ``name``. The new snapshot

@@ -22,7 +22,7 @@ from tracker_raft.admin.backup.rotation import (
     of_another_history,
     superfluous,
 )
-from tracker_raft.admin.backup.take import DEADLINE_S, Backup, take_backup
+from tracker_raft.admin.backup.take import DEADLINE_S, Backup, write_backup
 from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.errors import Damaged, LocalError, P2PError, Unsupported
 from tracker_raft.protocol.backup_format import HEAD_BYTES_MAX, BackupHead
@@ -120,7 +120,7 @@ class BackupDirectory:
         :class:`Damaged` if the disk returns something else than was written."""
         made = datetime.fromtimestamp(self._clock(), UTC)
         path = self.path / f"p2p-{made:%Y%m%dT%H%M%SZ}.backup"
-        done = take_backup(client, path, deadline_s=self._deadline_s, check=read_backup)
+        done = write_backup(client, path, False, self._deadline_s, read_backup)
         self.save_authorities()
         stored = self.stored()
         if (other := of_another_history(stored)) is not None:

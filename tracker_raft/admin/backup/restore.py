@@ -28,12 +28,15 @@ from tracker_raft.admin.backup.authorities import (
     read_authorities,
     require_matching,
 )
+from tracker_raft.admin.backup.take import Backup
+from tracker_raft.admin.backup.wording import naming_arguments
 from tracker_raft.cluster import identities, listening, ports
 from tracker_raft.cluster.launch import check_nodes, new_name
 from tracker_raft.cluster.state import Layout, NodePlace, require_directory
 from tracker_raft.config import NODE_ID
 from tracker_raft.errors import BadRequest, Damaged, LocalError, P2PError, Unsupported
 from tracker_raft.identity import credentials
+from tracker_raft.identity.secret import FAMILY
 from tracker_raft.machine import TrackerMachine
 from tracker_raft.protocol.backup_format import HASH_BYTES, HEAD_BYTES_MAX, BackupHead
 from tracker_raft.protocol.commands import Publish
@@ -44,9 +47,13 @@ from tracker_raft.raft.snapshot.file import NAME as SNAPSHOT_NAME
 from tracker_raft.raft.snapshot.file import IncomingSnapshot, Snapshot
 from tracker_raft.raft.startup.bootstrap import bootstrap, next_era
 from tracker_raft.raft.startup.data_directory import contents
+from tracker_raft.support.arguments import checked
+from tracker_raft.support.as_json import AsJson
 from tracker_raft.support.structs import dataclass
 
 CHUNK_BYTES = 1024 * 1024
+NODES_DEFAULT = 3
+NODE_DEFAULT = "n1"
 
 
 def other_name(wanted: str | None, old: str) -> str:
@@ -56,7 +63,7 @@ def other_name(wanted: str | None, old: str) -> str:
     if wanted == old:
         raise BadRequest(
             f"the new cluster cannot have the name {old!r} of the old one, or members of the old "
-            f"one could join it; nothing was done. Choose another name, such as --cluster {old}-b"
+            f"one could join it; nothing was done. Give --cluster another name, such as {old}-b"
         )
     return wanted
 
@@ -132,31 +139,135 @@ def require_possible(machine: TrackerMachine) -> None:
 
 
 @dataclass(frozen=True, slots=True)
-class Restored:
-    """A new cluster, or one member of it, created from a backup."""
+class Restored(AsJson):
+    """A new cluster, or one member of it, that :func:`restore` has created from a backup.
+
+    Attributes:
+        cluster: The name of the new cluster.
+        nodes: The ids of the restored trackers. It is empty with ``one_node``.
+        directory: The absolute path of the new data directory.
+        files: The number of names that were restored.
+        index: The first log index of the new cluster.
+        head: Of which cluster and moment the backup is.
+        had_identity: Whether machines needed certificates in the old cluster.
+        authority: The id of the trackers' saved authority. It is empty if none was given; with
+            ``had_identity``, every machine must then join again.
+        trackers: The addresses that were saved with the authorities. Machines look for the trackers
+            there.
+    """
 
     cluster: str
     nodes: tuple[str, ...]
-    """The ids of the restored trackers. It is empty for the directory of a single node, which gets
-    its id when it is started."""
     directory: Path
     files: int
     index: int
-    """The first log index of the new cluster."""
     head: BackupHead
     had_identity: bool = False
-    """Whether hosts needed certificates in the old cluster."""
     authority: str = ""
-    """The id of the saved authority of the trackers; empty: none was given."""
     trackers: tuple[str, ...] = ()
-    """The trackers' addresses that were saved with the authorities. Hosts look for the trackers
-    there."""
+
+
+@naming_arguments(
+    {
+        "--authorities": "authorities=",
+        "--authorities FILE": "authorities=",
+        "--base-port": "base_port=",
+        "--cluster": "cluster=",
+        "--cluster NAME": "cluster=",
+        "--id": "node=",
+        "--insecure": "secure=False",
+        "--nodes": "nodes=",
+        "--one-node": "one_node=True",
+    }
+)
+@checked
+def restore(
+    backup: str | os.PathLike[str] | Backup,
+    data_dir: str | os.PathLike[str],
+    *,
+    authorities: str | os.PathLike[str] | None = None,
+    cluster: str | None = None,
+    one_node: bool = False,
+    node: str | None = None,
+    nodes: int | None = None,
+    base_port: int | None = None,
+    secure: bool = True,
+) -> Restored:
+    """Create the data of a new cluster from a backup, as ``p2p-cluster restore`` does.
+
+    This starts no tracker: give ``data_dir`` to :meth:`Cluster.up`, or with ``one_node`` to a
+    :class:`TrackerNode`. The backup is verified first. After an error, ``data_dir`` is unchanged.
+
+    Args:
+        backup: The file of a backup, or the result of :func:`take_backup`.
+        data_dir: The new data directory, which must be empty or missing.
+        authorities: The path of a file with the cluster's secret, of one from ``save-authorities``,
+            or of a directory with the latter. Without it, every machine must join again.
+        cluster: The name of the new cluster, which must differ from the old one. None makes one up.
+        one_node: Create the directory of a single tracker. This needs ``cluster``.
+        node: With ``one_node`` and ``authorities``, the id of that tracker. None means ``"n1"``.
+        nodes: Without ``one_node``, the number of trackers: odd, 1 to 9. None means 3.
+        base_port: Without ``one_node``, as for :meth:`Cluster.up`. None means the saved ports, or
+            free ones.
+        secure: Without ``one_node``, whether the cluster gets an identity.
+
+    Returns:
+        The :class:`Restored` cluster.
+
+    Raises:
+        BadRequest: The arguments contradict each other, or ``cluster`` is the old name.
+        LocalError: A file cannot be read, or ``data_dir`` is not empty or cannot be written.
+        Damaged: The backup or the authorities are corrupt.
+        Conflict: The authorities are not those of the backup.
+        NotFound: The directory ``authorities`` has none that match the backup.
+        Unsupported: A newer release has made the backup.
+
+    Example:
+        >>> with Cluster.up(1) as cluster:
+        ...     backup = take_backup(cluster, "old.backup")
+        >>> made = restore(backup, "restored", nodes=1)
+    """
+    if one_node and cluster is None:
+        raise BadRequest("--one-node needs --cluster NAME, the same on all machines")
+    if one_node and (nodes is not None or base_port is not None):
+        raise BadRequest("--one-node cannot be combined with --nodes or --base-port")
+    if node is not None and not one_node:
+        raise BadRequest("--id needs --one-node and --authorities FILE")
+    if node is not None and authorities is None:
+        raise BadRequest(
+            "--id needs --authorities FILE, the file that 'save-authorities' wrote. If you have no "
+            "such file, leave out --id; every host and user must then join again"
+        )
+    if authorities is not None and not secure:
+        raise BadRequest("--authorities and --insecure cannot be combined; nothing was done")
+    if isinstance(authorities, str) and FAMILY in authorities and not os.path.lexists(authorities):
+        raise BadRequest("--authorities is the secret itself; expected the path of its file")
+    file = backup.path if isinstance(backup, Backup) else Path(backup).expanduser()
+    if file.is_dir():
+        newest = max(file.glob("*.backup"), key=lambda one: one.stat().st_mtime, default=None)
+        example = f"; the newest one is {newest}" if newest else ""
+        raise BadRequest(f"{file} is a directory, expected a backup file{example}")
+    directory = Path(data_dir).expanduser()
+    saved = None if authorities is None else Path(authorities).expanduser()
+    if one_node:
+        node = NODE_DEFAULT if node is None else node
+        return restore_node(file, directory, str(cluster), authorities=saved, node=node)
+    nodes = NODES_DEFAULT if nodes is None else nodes
+    return restore_cluster(
+        file,
+        directory,
+        nodes,
+        base_port=base_port,
+        cluster=cluster,
+        secure=secure,
+        authorities=saved,
+    )
 
 
 def restore_cluster(
     backup: Path,
     directory: Path,
-    nodes: int = 3,
+    nodes: int = NODES_DEFAULT,
     *,
     base_port: int | None = None,
     cluster: str | None = None,
@@ -174,8 +285,6 @@ def restore_cluster(
     :func:`read_backup`. After an error the directory is unchanged.
     """
     check_nodes(nodes)
-    if authorities is not None and not secure:
-        raise BadRequest("--authorities and --insecure cannot be combined; nothing was done")
     directory = directory.absolute()
     _require_empty(directory)
     head, machine, saved = _read(backup, authorities)
@@ -206,7 +315,7 @@ def restore_node(
     cluster: str,
     *,
     authorities: Path | None = None,
-    node: str = "n1",
+    node: str = NODE_DEFAULT,
 ) -> Restored:
     """Create the directory of one member of a new cluster with this name.
 

@@ -24,8 +24,9 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, BinaryIO
 
+from tracker_raft.admin.backup.wording import naming_arguments
 from tracker_raft.client.features import if_supported
-from tracker_raft.client.tracker_client import TrackerClient
+from tracker_raft.client.tracker_client import AddressesOrCluster, TrackerClient
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.transport.requester import Requester
@@ -39,6 +40,8 @@ from tracker_raft.errors import (
 )
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.backup_format import HASH_BYTES, MAGIC, BackupHead
+from tracker_raft.support.arguments import Duration, checked, in_seconds
+from tracker_raft.support.as_json import AsJson
 from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system import locks
 from tracker_raft.support.system.durable import sync_directory
@@ -56,33 +59,69 @@ NOTE_S = 5.0
 
 
 @dataclass(frozen=True, slots=True)
-class Backup:
-    """A complete backup."""
+class Backup(AsJson):
+    """A complete backup, as :func:`take_backup` returns it.
+
+    Attributes:
+        path: The absolute path of the file.
+        head: Of which cluster and moment the backup is.
+        sha256: The SHA-256 of the backup, which is stored as the last 32 bytes of the file.
+    """
 
     path: Path
     head: BackupHead
     sha256: bytes
-    """The SHA-256 of the backup, which is stored as the last 32 bytes of the file."""
 
 
+@naming_arguments({"--force": "overwrite=True", "With --every, the command": "'backup --every'"})
+@checked
 def take_backup(
-    client: TrackerClient,
-    path: Path | str,
+    trackers: TrackerClient | AddressesOrCluster | None,
+    path: str | os.PathLike[str],
     *,
     overwrite: bool = False,
-    deadline_s: float = DEADLINE_S,
+    deadline_s: Duration = DEADLINE_S,
+) -> Backup:
+    """Write the state of a running cluster to a file, as ``p2p-cluster backup`` does.
+
+    The backup has every write that was acknowledged before this call, but no shared files and no
+    private keys. After an error, ``path`` is unchanged. Under asyncio, call it in a thread.
+
+    Args:
+        trackers: A :class:`TrackerNode`, a :class:`Cluster`, a :class:`TrackerClient`, which stays
+            open, or a list of addresses. None uses the settings.
+        path: The file to write.
+        overwrite: Replace the file if it exists.
+        deadline_s: The time for the whole backup.
+
+    Returns:
+        The :class:`Backup`, which :func:`restore` takes.
+
+    Raises:
+        LocalError: ``path`` exists, or cannot be written.
+        Forbidden: The caller is no operator.
+        Unavailable: No majority of the trackers has answered in time.
+
+    Example:
+        >>> with Cluster.up(1) as cluster:
+        ...     backup = take_backup(cluster, "trackers.backup")
+    """
+    with ExitStack() as stack:
+        if not isinstance(trackers, TrackerClient):
+            trackers = stack.enter_context(TrackerClient(trackers))
+        return write_backup(trackers, Path(path).expanduser(), overwrite, in_seconds(deadline_s))
+
+
+def write_backup(
+    client: TrackerClient,
+    path: Path,
+    overwrite: bool,
+    deadline_s: float,
     check: Callable[[Path], object] | None = None,
 ) -> Backup:
-    """Write the state of the client's cluster to the file ``path``.
-
-    It includes every write, of any client, that was acknowledged before this call. Raises
-    :class:`LocalError` if ``path`` exists (unless ``overwrite``) or cannot be written, and the
-    errors of a read if no majority answers. After an error ``path`` is unchanged.
-
-    ``check`` is called with the complete file before it becomes ``path``; what it raises is such an
-    error.
-    """
-    path = Path(path).absolute()
+    """Do the work of :func:`take_backup`. ``check`` is called with the complete file before it
+    becomes ``path``, and may raise."""
+    path = path.absolute()
     deadline = Deadline(deadline_s, client._clock)
     if path.is_dir():
         raise LocalError(

@@ -124,7 +124,7 @@ def test_a_restart_of_the_founder_keeps_a_later_choice_of_trust(service, tmp_pat
     assert service.start("a", trust="cluster").identity.signer_trust is SignerTrust.PINNED
 
 
-def test_without_a_secret_neither_a_new_member_nor_recover_revokes_a_key(service, tmp_path):
+def test_without_a_secret_a_new_member_revokes_no_key_and_recover_the_lost_ones(service, tmp_path):
     """Broken: the revocation also ends a join token that another tracker still needs."""
     a = service.start("a", secure=True)
     a.wait_ready(LIMIT_S)
@@ -139,7 +139,8 @@ def test_without_a_secret_neither_a_new_member_nor_recover_revokes_a_key(service
     service.close()
     with Recovery(tmp_path / "a") as recovery:
         recovery.recover()
-    assert [one for one in service.start("a").client.certificates() if one.revoked] == []
+    revoked = [one.name for one in service.start("a").client.certificates() if one.revoked]
+    assert sorted(revoked) == [*"bbc"]
 
 
 def test_status_counts_a_founder_that_has_never_come(service):
