@@ -22,6 +22,7 @@ from peer.cli.options import (
     timeout_option,
 )
 from peer.cli.status_files import StatusFile, place_of
+from peer.files.destination import NewerCopy
 from peer.progress import Progress
 from peer.transfer.download.name_watch import check_followed
 from tracker_raft.cli.common import check_no_path, downloads_dir, emit_json, error_text, json_option
@@ -52,8 +53,9 @@ from tracker_raft.support.system.stopping import stopped_by_signals
     away. It never sends your edits or your own files.
 
     If NAME is not published yet, the command waits. Failed fetches are reported
-    and retried. A removed NAME leaves PATH as it is. The command outlasts outages. It
-    fails if PATH cannot be written, or if a version has a new signer.
+    and retried. A removed NAME leaves PATH as it is. So does a restore of the trackers that has
+    lost the version in PATH, until the next version or move of the tag. The command outlasts
+    outages. It fails if PATH cannot be written, or if this machine does not trust a version.
 
     Without trackers, the command starts with the version that PATH or the store has, and fails if
     there is none. With --offline it stops after that version. If NAME is placed on this host with
@@ -137,7 +139,7 @@ def follow(
             bar.close()
             if as_json:
                 emit_json({"event": "failed", "name": record.versioned, "error": error.code})
-            elif failed != [record.versioned]:
+            elif failed != [record.versioned] and not isinstance(error, NewerCopy):  # it is logged
                 failed[:] = [record.versioned]
                 echo(f"{record.versioned}: {error_text(error, 'follow')}; retrying", err=True)
 

@@ -30,7 +30,7 @@ Modules, in reading order
 * :mod:`interfaces` defines what steps 1 and 2 can use of an agent, a store and an origin.
 * :mod:`seeds` serves the files after step 5, until the caller closes the result.
 * :mod:`updating` decides which files at the destination an update may replace, and :mod:`followed`
-  finds a recorded version there.
+  finds a recorded version there. :mod:`newer_copies` keeps a version that the trackers have lost.
 * :mod:`live_versions` says which fetches take a live version file by file, and reports the rest.
 * :mod:`moving_on` repeats steps 2 to 5 with a newer version, if nobody serves the first any more.
   :mod:`source_errors` says how sources other than peers fail.

@@ -25,7 +25,7 @@ from peer.fetching.resolver import Resolved, Resolver
 from peer.fetching.seeds import Seeds
 from peer.fetching.sources import NO_LINK, Sources
 from peer.fetching.work import Work
-from peer.files.destination import Occupied
+from peer.files.destination import NewerCopy, Occupied
 from peer.files.leftovers import Relay, lack_of_room
 from peer.files.local_copy import LocalCopy
 from peer.files.missing import NoSuchVersion
@@ -36,11 +36,13 @@ from peer.transfer.download.downloader import Cancelled, NoSource
 from peer.transfer.download.request import FetchRequest, ResolvedRequest
 from peer.transfer.download.time_limits import for_trackers
 from tracker_raft.errors import BadRequest, LocalError, NotFound
+from tracker_raft.protocol.commands import FileRecord, parse_content_hex
 from tracker_raft.support.output.hints import quoted_command
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 if TYPE_CHECKING:
+    from peer.fetching.newer_copies import Setback
     from peer.fetching.updating import Updating
     from peer.files.live import Live
 
@@ -63,7 +65,9 @@ class Fetcher:
         self.seeds = Seeds(sources.service)
         self.work = Work()
 
-    def fetch(self, request: FetchRequest) -> Fetched:
+    def fetch(self, request: FetchRequest, followed: str = "") -> Fetched:
+        """Run ``request``. ``followed`` is the name or tag for which a subscriber has chosen the
+        version that is ``known`` to it."""
         if request.follows:
             request = replace(request, options=replace(request.options, update=True))
 
@@ -87,6 +91,10 @@ class Fetcher:
 
         def attempt(request: FetchRequest, found: Resolved) -> Fetched:
             nonlocal live
+            setback = None
+            if request.options.update and not (request.delete or request.is_stored):
+                reference, is_linked = followed or request.name, found.tag_version is not None
+                setback = self.setback(request, reference, found.record, may_lag=is_linked)
             if found.record is not None and found.record.is_live:
                 with LATE_IMPORT:
                     from peer.fetching.live_versions import live_for
@@ -96,9 +104,14 @@ class Fetcher:
             if wanted.options.update and not wanted.follows:
                 self.destinations.spare_folder(wanted, given_up)
             given_up[:] = [wanted]
-            return self._fetch(wanted, found)
+            return self._fetch(wanted, found, setback)
 
-        fetched = self._moving_on(request, found, attempt)
+        try:
+            fetched = self._moving_on(request, found, attempt)
+        except NewerCopy as error:
+            if request.follows or not error.is_over:
+                raise
+            return self.fetch(request)  # another process has brought the next version already
         if fetched.missing and not request.follows:
             with LATE_IMPORT:
                 from peer.fetching.live_versions import incomplete, update_remedy
@@ -106,6 +119,19 @@ class Fetcher:
             newer = passed_over(self.sources.trackers, request, found)
             raise incomplete(fetched, update_remedy(newer))
         return fetched
+
+    def setback(
+        self, request: FetchRequest, reference: str, record: FileRecord | None, *, may_lag: bool
+    ) -> Setback | None:
+        """Return the setback of ``reference`` (:mod:`peer.fetching.newer_copies`), if it has one.
+        ``record`` is what the request has resolved to, which counts only if it asks for that
+        reference. Otherwise the version that is ``known`` to the request does."""
+        if parse_content_hex(reference) is not None:
+            return None
+        with LATE_IMPORT:
+            from peer.fetching.newer_copies import setback_of
+        meant = record if request.name == reference else request.known
+        return setback_of(self.resolver, self.sources, request, reference, meant, may_lag=may_lag)
 
     def _moving_on(
         self,
@@ -156,11 +182,11 @@ class Fetcher:
                 raise
         return replace(request, is_local=found.is_local), found
 
-    def _fetch(self, wanted: ResolvedRequest, found: Resolved) -> Fetched:
+    def _fetch(self, wanted: ResolvedRequest, found: Resolved, setback: Setback | None) -> Fetched:
         """Bring one version to its destination, and serve it if the request seeds."""
         request = self.destinations.with_records(wanted)
         try:
-            files, fetched = self._obtain(request)
+            files, fetched = self._obtain(request, setback)
         except Occupied as error:
             if (explained := with_remedy(error, wanted)) is error:
                 raise
@@ -193,7 +219,9 @@ class Fetcher:
         )
         return with_seeding(fetched, seeding)
 
-    def _obtain(self, request: ResolvedRequest) -> tuple[Scanned | None, Fetched]:
+    def _obtain(
+        self, request: ResolvedRequest, setback: Setback | None
+    ) -> tuple[Scanned | None, Fetched]:
         """Transfer the content, unless it is there or another process brings it. Returns also the
         files to serve, if the request seeds."""
         path, whole = request.destination, not request.options.include
@@ -205,6 +233,8 @@ class Fetcher:
         repairs, live = 0, request.options.live
         copy.wait_for_others()
         updating = self._updating(request, copy)
+        if setback is not None and request.options.update:
+            setback.check_update(request, copy, request.options.owned)
         while True:
             if live is not None:
                 live.begin()

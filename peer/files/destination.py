@@ -67,6 +67,14 @@ class Occupied(LocalError):
     another destination, or with the option that the message names."""
 
 
+class NewerCopy(Occupied):
+    """The destination may have the last copy of a version that the trackers have lost, and is
+    unchanged. A repeat helps after the next publication or move of the tag."""
+
+    is_over = False
+    """Whether that has happened since the fetch has looked its name up."""
+
+
 def free_bytes(directory: Path) -> int:
     """Return the bytes that an unprivileged user may still write to the file system of
     ``directory``. One that does not tell counts as having room."""

@@ -15,6 +15,7 @@ from contextlib import closing, suppress
 from dataclasses import replace
 from typing import Final, Protocol
 
+from peer.files.destination import NewerCopy
 from peer.following.kept import KeptFile, KeptVersion
 from peer.following.looks import after_first
 from peer.following.options import LOG, FollowingPeer, FollowOptions
@@ -145,9 +146,11 @@ class Lasting:
 
     def _failed(self, record: FileRecord, error: P2PError) -> None:
         complete(error, self._client._selecting)
+        if isinstance(error, NewerCopy):
+            self._fetches.began(str(error), (NewerCopy, record.content))
         if self._options.on_failed is not None:
             self._options.on_failed(record, error)
-        else:
+        elif not isinstance(error, NewerCopy):
             text = f"cannot fetch v{record.version}, and keeps trying: {error}"
             self._fetches.began(text, record.content)
 

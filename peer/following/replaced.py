@@ -26,7 +26,7 @@ class ReplacedInPlace:
     """A destination whose files each version replaces."""
 
     def __init__(self, fetcher: Fetcher, options: FollowOptions) -> None:
-        self._fetcher = fetcher
+        self._fetcher, self._name = fetcher, options.name
         self._held, self._claimed, self._noted = ExitStack(), set[Path](), set[Path]()
         self._place = place_for(options.dest, options.name, None, update=True)
         self._mount = KnownMount(self._place)
@@ -55,7 +55,8 @@ class ReplacedInPlace:
         try:
             with self._mount.needed():
                 self._serve_last(request)
-                fetched = self._fetch(replace(request, options=replace(checking, confirm=confirm)))
+                checking = replace(checking, confirm=confirm)
+                fetched = self._fetch(replace(request, options=checking), self._name)
             self.offer.arrived(fetched, fetched.record, is_named=not request.offline)
         finally:
             self.offer.end_delivery()
@@ -82,8 +83,8 @@ class ReplacedInPlace:
         self.offer.arrived(fetched, kept.record, is_named=False)
         return fetched
 
-    def _fetch(self, request: FetchRequest) -> Fetched:
-        fetched = self._fetcher.fetch(replace(request, follows=True))
+    def _fetch(self, request: FetchRequest, followed: str = "") -> Fetched:
+        fetched = self._fetcher.fetch(replace(request, follows=True), followed)
         if fetched.path not in self._claimed:
             self._claimed.add(fetched.path)
             name = name_of(replace(request, known=fetched.record))

@@ -12,6 +12,7 @@ from typing import Final, NamedTuple
 from peer.fetching.followed import lacks_entries
 from peer.fetching.live_versions import incomplete
 from peer.fetching.source_errors import SourceFailed
+from peer.files.destination import NewerCopy
 from peer.files.leftovers import Relay, lack_of_room
 from peer.following import fetch_plan
 from peer.following.catching_up import Pace
@@ -66,6 +67,8 @@ class Versions:
         """The live version whose deleted files must return."""
         self._deleted_due_s = 0.0
         self._served: bytes | None = None
+        self._keeps_newer = False
+        """Whether the last fetch has left a newer copy alone, which may go on for days."""
         self._busy_s = time.monotonic()
         """The time at which the follower last did more than look and wait."""
 
@@ -84,7 +87,7 @@ class Versions:
             while not options.offline and not self._stop.is_set():
                 yield from self._take(fetch_plan.next_action(self._state, time.monotonic()))
 
-    def _begin_with_stored(self) -> Iterator[Fetched]:
+    def _begin_with_stored(self) -> Iterator[Fetched | Failure]:
         """Yield the version that this host has for the name, if it stands in for the trackers."""
         options = self._options
         is_stored = not options.fresh and not options.seed and self._host.binding(options.name)
@@ -92,7 +95,11 @@ class Versions:
         if first is not None and first.is_local and (here := first.record) is not None:
             self._on_heard(False)
             request = replace(self._usual, name=here.versioned, offline=True, cancel=self._stop)
-            fetched = self._fetch(request)
+            try:
+                fetched = self._fetch(replace(request, known=None if first.tag_version else here))
+            except NewerCopy as error:
+                yield Failure(here, error)
+                return
             self._state = State(here)
             self._pace.delivered.append(here.content)
             options.on_version(here)
@@ -105,8 +112,10 @@ class Versions:
                 found = self._looks.look(partial(fetch_plan.wants, state))
                 self._state = fetch_plan.looked(state, found)
             case Action.FETCH, Meaning() as meaning:
+                was_kept, self._keeps_newer = self._keeps_newer, False
                 yield from self._get(meaning)
-                if not state.missing or self._state.has != state.has:  # else it was a retry
+                is_retry = state.missing or (was_kept and self._keeps_newer)
+                if not is_retry or self._state.has != state.has:
                     self._busy_s = time.monotonic()
             case Action.TELL, Meaning(record):
                 self._state, self._busy_s = fetch_plan.told(state), time.monotonic()
@@ -134,7 +143,8 @@ class Versions:
         return has_lost
 
     def _get(self, meaning: Meaning) -> Iterator[Fetched | Failure]:
-        options, wanted, self._served = self._options, meaning.record, None
+        options, wanted = self._options, meaning.record
+        served, self._served = self._served, None
         self._looks.watch.skip_history()
         superseded = CancelWhenSuperseded(
             *(self._looks.watch, wanted, self._stop, options.progress),
@@ -146,14 +156,16 @@ class Versions:
         try:
             fetched = self._fetch(self._request(meaning, record.content, superseded))
         except P2PError as error:
-            if superseded.is_set():
+            if superseded.is_set() or (isinstance(error, NewerCopy) and error.is_over):
                 self._state = fetch_plan.looked(self._state, None)
                 return
+            self._keeps_newer = isinstance(error, NewerCopy)
             is_final = isinstance(error, BadRequest | LocalError | NotTrusted)
-            is_final &= not (record.is_live and lack_of_room(error))
+            is_final &= not (self._keeps_newer or (record.is_live and lack_of_room(error)))
             if is_final and (wanted is not None or not isinstance(error, SourceFailed)):
                 raise
             self._state = fetch_plan.failed(self._state, time.monotonic())
+            self._served = served if self._keeps_newer else None
             yield Failure(record, error)
             return
         self._pace.finished(fetched.content, superseded.present)

@@ -18,8 +18,8 @@ from typing import Final, NamedTuple
 
 from peer.content.manifest import Kind
 from peer.fetching.destinations import name_of, names_path
+from peer.fetching.fetcher import Fetcher
 from peer.fetching.followed import intact
-from peer.fetching.sources import Sources
 from peer.fetching.updating import Updating
 from peer.files.destination import behind_symlink
 from peer.files.leftovers import remove_leftovers
@@ -55,7 +55,7 @@ class CopyTarget(NamedTuple):
     """Holds the lock of the shelf."""
     opened: Callable[[Path], AbstractContextManager[int]]
     """Opens a lock file."""
-    sources: Sources
+    fetcher: Fetcher
     request: FetchRequest
     """The name and the destination, as the program has given them."""
 
@@ -130,7 +130,10 @@ class LoadedCopy:
         written = WrittenVersions(dest, name_of(request))
         owned = Ownership(written, follows=True, is_named=names_path(request))
         copy = LocalCopy(dest, fetched.content, fetched.record, self._is_unwanted)
-        Updating(self._to.sources, request, owned, copy).apply_rule(files.manifest)
+        fetcher = self._to.fetcher
+        Updating(fetcher.sources, request, owned, copy).apply_rule(files.manifest)
+        if setback := fetcher.setback(request, request.name, fetched.record, may_lag=True):
+            setback.check_update(request, copy, owned)
         is_known = [*written.manifests.values()] == [files.manifest]
         must_unlink = not link and has_second_names(dest)  # an earlier run may have linked them
         if must_unlink or not (is_known and intact(files.manifest, dest, self._is_unwanted)):

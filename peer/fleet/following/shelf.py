@@ -94,7 +94,7 @@ class Shelf:
         shelf, options = (self._directory, self._alone, _opened), self._options
         asked = FetchRequest(options.name, DownloadOptions(update=True), options.dest, follows=True)
         return CopyTarget(
-            dest, self._leaf, options.link, KnownMount(dest), *shelf, self._fetcher.sources, asked
+            dest, self._leaf, options.link, KnownMount(dest), *shelf, self._fetcher, asked
         )
 
     def _kept_in(self, file: Path, files: Sequence[str] = ()) -> KeptFile:
@@ -109,8 +109,13 @@ class Shelf:
         except NotFound:  # a name at its origin has no content id yet
             return self._into_slot(request, os.urandom(16))
         assert wanted.record is not None
-        request = replace(request, name=wanted.content.hex(), known=wanted.record, signed_by=())
-        return self._fetch(replace(request, offline=wanted.offline), wanted.record)
+        asked = replace(request, offline=wanted.offline)
+        self._spare_newer(asked, wanted.record, may_lag=request.known is None)
+        record = wanted.record
+        if request.known is not None and request.known.content == record.content:
+            record = replace(record, pointer=request.known.pointer)  # a numbered version has none
+        request = replace(request, name=wanted.content.hex(), known=record, signed_by=())
+        return self._fetch(replace(request, offline=wanted.offline), record)
 
     def fetch_known(self, record: FileRecord, cancel: Cancel) -> Fetched:
         """Fetch a version whose signature the caller has checked."""
@@ -130,7 +135,16 @@ class Shelf:
             known=record,
             cancel=cancel,
         )
+        self._spare_newer(request, record, may_lag=True)
         return self._fetch(request, record)
+
+    def _spare_newer(self, request: FetchRequest, record: FileRecord, *, may_lag: bool) -> None:
+        """Raise :class:`NewerCopy` if the trackers have lost the version that the program has."""
+        if (kept := self.kept.read()) is None or not os.path.lexists(kept.path):
+            return
+        setback = self._fetcher.setback(request, self._options.name, record, may_lag=may_lag)
+        if setback is not None and not setback.may_replace([kept.record.content]):
+            raise setback.refusal("the program")
 
     def _fetch(self, request: FetchRequest, record: FileRecord) -> Fetched:
         if not request.seed:

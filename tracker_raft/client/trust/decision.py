@@ -17,7 +17,9 @@ Rules
   was restored.
 * A host may choose to trust its cluster. It then also believes every key that signs for this
   cluster: trackers take a signature only from the certificate of its key, and only if that may
-  publish. All other rules hold, and given keys and a pinned list take precedence.
+  publish. It believes an older statement too, as after a restore, because its trackers could sign a
+  new one anyway. The newest statement stays known, so that an update can spare a newer copy. All
+  other rules hold, and given keys and a pinned list take precedence.
 * The refusal of a signer begins with its cure, because an agent reports only the first sentences.
 """
 
@@ -188,8 +190,8 @@ def judge(
     ``signed_by`` lists the only keys or people to trust, which are then accepted for the namespace.
     :data:`ANYBODY` there trusts whoever signed. ``pinned`` is the list of publishers that this user
     follows. ``offered`` is the trackers' list, for the advice in a refusal. ``trusts_cluster`` also
-    trusts the publishers of this cluster. ``earlier`` says that ``record`` is what ``asked`` meant
-    before, so it may have any age.
+    trusts the publishers of this cluster, and its word on the newest version. ``earlier`` says that
+    ``record`` is what ``asked`` meant before, so it may have any age.
 
     Returns what to remember from now on. Raises :class:`NotTrusted`, and :class:`BadRequest` for
     the name of somebody who is not known.
@@ -206,8 +208,7 @@ def judge(
     believed = [one for one in known if one.name in (name, space)]
     if pinned is not None and not _governs(pinned, keys, believed if here else (), trusts_cluster):
         pinned = None
-    if pinned is not None:  # or a thief's signature from the far future would stay the newest
-        here = [one for one in here if pinned.verdict(one.signer, one.time_ms) is not False]
+    here = _not_removed(here, pinned)
     for one in found:
         verdict = None if pinned is None else pinned.verdict(one.signer, one.time_ms)
         if verdict:
@@ -238,16 +239,16 @@ def judge(
         if now is None and pinned is not None:
             expected = f"a key in the list of {namespace_of(name)!r}"
             raise _refusal(f"{reference} v{record.version} is not signed; expected: {expected}")
-        is_newest_due = reference == asked and not earlier
-        if before and now and is_newest_due and now.time_ms < before.time_ms:
-            cure = "share a new version"
-            if isinstance(wanted, str):
-                cure = "move the tag to a new version, or untag it and tag it again"
-            raise _refusal(
-                f"{asked} is v{record.version}, but v{before.version} was there before and is "
-                f"signed later; its publisher can {cure}. A tracker is serving an old version, or "
-                f"the newer version was removed, for example by a restore"
-            )
+    may_be_older = earlier or (trusts_cluster and not keys and pinned is None)
+    if not may_be_older and (later := signed_later(asked, found, here)):
+        cure = "share a new version"
+        if isinstance(wanted, str):
+            cure = "move the tag to a new version, or untag it and tag it again"
+        raise _refusal(
+            f"{asked} is v{record.version}, but v{later.version} was there before and is "
+            f"signed later; its publisher can {cure}. A tracker is serving an old version, or "
+            f"the newer version was removed, for example by a restore"
+        )
     given = [one for one in found if any(map(one.signer.startswith, keys))]
     accepted = [one._replace(time_ms=0, version=0, reference=space) for one in given]
     if pinned is None:
@@ -260,6 +261,21 @@ def judge(
     if merged == [*known]:
         return known
     return sorted(merged, key=lambda one: (one.signer, one.reference) == (owner.signer, name))
+
+
+def signed_later(
+    asked: str, found: Sequence[Known], known: Sequence[Known], pinned: Pinned | None = None
+) -> Known | None:
+    """Return the newest ``known`` statement about ``asked``, if it is later than those that were
+    ``found`` in an answer. A numbered version has none."""
+    before, now = _latest(_not_removed(known, pinned), asked), _latest(found, asked)
+    return before if before and now and now.time_ms < before.time_ms else None
+
+
+def _not_removed(known: Sequence[Known], pinned: Pinned | None) -> list[Known]:
+    """Leave out what the list refuses, or a thief's signature from the far future would stay the
+    newest."""
+    return [o for o in known if pinned is None or pinned.verdict(o.signer, o.time_ms) is not False]
 
 
 def _governs(

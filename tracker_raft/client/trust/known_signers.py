@@ -70,15 +70,29 @@ class KnownSigners:
         """
         self._file.update(partial(self._lines_after, name, tuple(people), judge))
 
+    def about(self, name: str, also_in: Sequence[str] = ()) -> list[Known]:
+        """Return what is remembered of ``name`` and its tags, in this cluster and ``also_in``
+        others. Raises as :meth:`update`."""
+        lines = self._file.read()
+        meant = self._search(name, (), (*self._clusters(), *also_in), lines)
+        return [self._parsed(at + 1, lines[at]) for at in meant]
+
+    def _search(
+        self, name: str, people: tuple[str, ...], clusters: tuple[str, ...], lines: list[str]
+    ) -> list[int]:
+        searched = self._searched  # another thread may replace it
+        if searched[0] != (search := (name, people, lines)):
+            searched = search, [*compress(count(), map(_filter(name, people), lines))]
+            self._searched = searched
+        return [at for at in searched[1] if lines[at].startswith(clusters)]
+
     def _lines_after(
         self, name: str, people: tuple[str, ...], judge: Judge, lines: list[str]
     ) -> list[str] | None:
         """Return the file's lines after ``judge`` has updated the selected ones, or None if nothing
         changes."""
         clusters = tuple(self._clusters())
-        if self._searched[0] != (search := (name, people, lines)):
-            self._searched = search, [*compress(count(), map(_filter(name, people), lines))]
-        meant = [at for at in self._searched[1] if lines[at].startswith(clusters)]
+        meant = self._search(name, people, clusters, lines)
         known = [self._parsed(at + 1, lines[at]) for at in meant]
         wanted = judge(known)
         if [*wanted] == known:
@@ -178,6 +192,10 @@ class SharedLines:
                     "the signers cannot be saved, so this process alone remembers them: %s", error
                 )
                 self._lines, self.path = change(self._read()) or self._read(), None
+
+    def read(self) -> list[str]:
+        with self._lock:
+            return self._read()
 
     def _read(self) -> list[str]:
         if self.path is None:

@@ -15,6 +15,7 @@ from tracker_raft.client.trust.decision import (
     keys_of,
     misdescribed,
     signed_in,
+    signed_later,
 )
 from tracker_raft.client.trust.delegation import Pinned, end_of, signer_of, to_pin
 from tracker_raft.client.trust.known_signers import KnownLists, KnownSigners
@@ -103,6 +104,18 @@ class Verification:
             return after if remember else known
 
         self._known.update(record.name, decide, signed_by)
+
+    def seen_later(self, record: FileRecord, asked: str) -> Known | None:
+        """Return the statement about ``asked`` that this user has seen, if it is later than the one
+        in ``record``, which was checked before. What was seen in the cluster for which ``record``
+        is signed counts too, because a restore may have given that new authorities. This asks no
+        tracker, and raises as :meth:`check`."""
+        signed = signed_in(record, asked)
+        found = [Known("", one.signature.time_ms, 0, "", one.reference) for one in signed]
+        known = self._known.about(record.name, [one.signature.cluster.hex() for one in signed])
+        if signed_later(asked, found, known) is None:  # the usual case needs no list
+            return None
+        return signed_later(asked, found, known, self._pinned.update(namespace_of(record.name)))
 
     def _chain(self, namespace: str, time_ms: int, signed_by: Sequence[str]) -> Chain:
         """Return the trackers' lists of publishers for ``namespace``, whose newest is from

@@ -40,10 +40,10 @@ def test_the_next_version_waits_for_the_next_mount(
 def test_an_unmount_during_a_fetch_leaves_the_mount_point_empty(
     publisher, tmp_path, monkeypatch, caplog
 ):
-    def fetch(destination, request, real=ReplacedInPlace._fetch):
+    def fetch(destination, request, followed, real=ReplacedInPlace._fetch):
         if request.known.version == 2:
             mounts.close()
-        return real(destination, request)
+        return real(destination, request, followed)
 
     monkeypatch.setattr(ReplacedInPlace, "_fetch", fetch)
     with ThreadPoolExecutor() as pool, ExitStack() as mounts, ExitStack() as again:

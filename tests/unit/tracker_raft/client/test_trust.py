@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 import pytest
 
-from tracker_raft.client.trust.decision import ANYBODY, Known, judge
+from tracker_raft.client.trust.decision import ANYBODY, Known, judge, signed_later
 from tracker_raft.errors import BadRequest, NotTrusted
 from tracker_raft.protocol.commands import FileRecord
 
@@ -159,3 +159,13 @@ def test_a_key_of_another_cluster_is_another_signer(user: User) -> None:
     restored.sees(by(elsewhere, 40, 4))
     restored.sees(by(elsewhere, 50, 5))
     restored.sees(by(ANN, 60, 6))
+
+
+def test_a_host_that_trusts_its_cluster_believes_an_older_statement(user: User) -> None:
+    """Broken: it refuses what a restore has brought back, or forgets that it has seen more."""
+    record, older = FileRecord(NAME, 2, bytes(32), 1, 1, 1 << 14), [by(ANN, 20, 2)]
+    known = judge(record, NAME, older, user.known, trusts_cluster=True)
+    assert signed_later(NAME, older, known) == by(ANN, 30, 3)
+    assert signed_later(f"{NAME}@v2", older, known) is None
+    with pytest.raises(NotTrusted, match="v3 was there before"):
+        judge(record, NAME, older, known, [ANN], trusts_cluster=True)

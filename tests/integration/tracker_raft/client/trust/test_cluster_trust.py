@@ -40,20 +40,32 @@ def test_a_host_follows_its_choice(team):
         team.host.get()
 
 
-def test_replays_and_invalid_signatures_are_still_refused(team):
+def test_an_older_version_is_accepted_and_invalid_signatures_are_refused(team):
     team.host.own.keep_signer_trust(SignerTrust.CLUSTER)
     first = team.cluster.record(NAME)
     team.bob.publish()
     assert team.host.get() == 2
     second = team.cluster.record(NAME)
     for lie, reason in (
-        (first, "old version"),
         (replace(second, content=bytes(32)), "not valid"),
         (replace(second, signature=b""), "not signed"),
     ):
         team.cluster.lies[NAME] = lie
         with pytest.raises(NotTrusted, match=reason):
             team.host.get()
+    team.cluster.lies[NAME] = first
+    assert team.host.get() == 1
+
+
+def test_a_list_of_publishers_still_refuses_an_older_version(team):
+    team.host.own.keep_signer_trust(SignerTrust.CLUSTER)
+    team.ann.sign(team.bob.key)
+    first = team.cluster.record(NAME)
+    team.bob.publish()
+    assert team.host.get() == 2
+    team.cluster.lies[NAME] = first
+    with pytest.raises(NotTrusted, match="old version"):
+        team.host.get()
 
 
 def test_a_signer_for_another_cluster_needs_to_be_admitted(team):
