@@ -32,7 +32,7 @@ from peer.transfer.download.request import FetchRequest
 from peer.transfer.download.request import Resolved as Resolved  # pickles of 0.4.0 look here
 from peer.transfer.protocol.replies import checked_record
 from tracker_raft.client.transport.outages import NO_ANSWER, are_reported
-from tracker_raft.client.trust.decision import ANYBODY, signers_of
+from tracker_raft.client.trust.decision import ANYBODY, Known, signers_of
 from tracker_raft.client.trust.verification import Verification
 from tracker_raft.errors import (
     BadRequest,
@@ -290,6 +290,10 @@ class Resolver:
         :class:`NotTrusted`."""
         self._check(record, asked, signed_by)
         self._host.remember(asked, record)
+
+    def seen_later(self, record: FileRecord, asked: str) -> Known | None:
+        """See :meth:`~tracker_raft.client.trust.verification.Verification.seen_later`."""
+        return None if self._verification is None else self._verification.seen_later(record, asked)
 
     def check_unsigned(self, record: FileRecord, signed_by: str | Sequence[str]) -> None:
         """Check that this host accepts the unsigned record of a name that is not published yet.

@@ -39,21 +39,26 @@ _TYPES = {
 
 @dataclass(frozen=True, slots=True)
 class BackupHead:
-    """The header of a backup."""
+    """The header of a backup.
+
+    Attributes:
+        cluster: The name of the cluster.
+        node: The tracker that took the snapshot.
+        made: The time in ISO 8601 and UTC, by the clock of the machine that made the backup.
+        index: The last log entry included.
+        term: The term of that entry.
+        size: The size of the snapshot, in bytes.
+        authority: The SHA-256 of the certificate of the trackers' authority, in hexadecimal digits.
+            It is empty if the cluster has no identity, or an older release took the backup.
+    """
 
     cluster: str
     node: str
-    """The node that took the snapshot."""
     made: str
-    """The time in ISO 8601 and UTC, by the clock of the machine that made the backup."""
     index: int
-    """The last log entry included."""
     term: int
     size: int
-    """Bytes of the snapshot file."""
     authority: str = ""
-    """SHA-256 of the certificate of the trackers' authority, in hexadecimal digits. Empty: the
-    cluster has no identity, or an older release took the backup."""
 
     @property
     def made_s(self) -> float:

@@ -110,7 +110,7 @@ class Agent:
                 self.scope,
                 store,
                 trackers,
-                PeerTransfers(peer, fetcher, store, self.unfinished),
+                PeerTransfers(peer, fetcher, store, self.unfinished, self.paths.current),
                 self.paths,
                 peer_id=peer.id,
                 labels=labels,

@@ -12,6 +12,7 @@ from pathlib import Path
 
 from peer.content.manifest import Manifest
 from peer.fetching.fetcher import Fetcher
+from peer.fetching.newer_copies import Setback
 from peer.files.leftovers import Relay
 from peer.files.local_copy import OTHERS_POLL_S
 from peer.files.scan import Scanned
@@ -43,7 +44,9 @@ class PeerTransfers:
         fetcher: Fetcher,
         store: ContentStore,
         unfinished: UnfinishedReads | None = None,
+        linked: Callable[[str], bytes | None] = lambda reference: None,
     ) -> None:
+        self._linked = linked
         self._peer, self._fetcher, self._store = peer, fetcher, store
         self._unfinished = unfinished or UnfinishedReads(store)
         self._starved = StarvedFetches(store)
@@ -127,3 +130,13 @@ class PeerTransfers:
             self._fetcher.resolver.check_staged(record)
         else:
             self._peer.verify(record, reference)
+            self._spare_newer(record, reference)
+
+    def _spare_newer(self, record: FileRecord, reference: str) -> None:
+        """Raise :class:`NewerCopy` if the trackers have lost the version of the link."""
+        if (content := self._linked(reference)) is None or content == record.content:
+            return
+        if (seen := self._fetcher.resolver.seen_later(record, reference)) is not None:
+            setback = Setback(self._fetcher.sources, record, seen)
+            if not setback.may_replace([content]):
+                raise setback.refusal("the placed path")
