@@ -152,6 +152,7 @@ if TYPE_CHECKING:
     from tracker_raft.errors import NotFound as NotFound
     from tracker_raft.errors import NoTracker as NoTracker
     from tracker_raft.errors import NotTrusted as NotTrusted
+    from tracker_raft.errors import OtherFounding as OtherFounding
     from tracker_raft.errors import OutcomeUnknown as OutcomeUnknown
     from tracker_raft.errors import Outdated as Outdated
     from tracker_raft.errors import P2PError as P2PError
@@ -215,7 +216,8 @@ else:
             "config": "Address ClientConfig",
             "errors": "BadArgument BadRequest Busy Compacted Conflict Damaged Forbidden Internal "
             "Contended LimitReached "
-            "LocalError NoLeader NoTracker NotFound NotTrusted OutcomeUnknown Outdated P2PError "
+            "LocalError NoLeader NoTracker NotFound NotTrusted OtherFounding OutcomeUnknown "
+            "Outdated P2PError "
             "Refused Removed SessionExpired ShuttingDown TooFewHosts TooLarge Unavailable "
             "UnknownOperation Unsupported",
             "protocol.changes": "Change ChangeKind",

@@ -361,7 +361,7 @@ class FakeTracker:
 
     def _handle(self, line: Line, request: wire.Message) -> None:
         if request["op"] == "hello":
-            features = "members", "wide_tags"
+            features = "members", "wide_tags", "founding"
             assert request == {"id": 0, "op": "hello", "protocol": 1, "features": features}
             if self.hello is not None:
                 self.hello(line, request)

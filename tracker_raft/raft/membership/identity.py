@@ -5,6 +5,7 @@ from __future__ import annotations
 from tracker_raft.config import NODE_ID, PROTOCOL_VERSION, Address
 from tracker_raft.errors import BadRequest, Unsupported
 from tracker_raft.protocol.entries import INDEX_MAX
+from tracker_raft.protocol.fields import INTEGER_MAX, check_int
 from tracker_raft.protocol.wire import Message
 from tracker_raft.raft.membership.history import History
 from tracker_raft.support.structs import dataclass
@@ -118,8 +119,7 @@ class NodeHello:
         if not all(type(flag) is bool for flag in flags):
             raise BadRequest("hello with a flag that is neither true nor false")
         probe, joining, leads = flags
-        if type(founding := message.get("founding", 0)) is not int:
-            raise BadRequest("hello with a malformed founding")
+        founding = check_int("founding", message.get("founding", 0), 0, INTEGER_MAX)
         history = message.get("history")
         return cls(
             *(node, boot, endpoint, storage_id, members, probe),

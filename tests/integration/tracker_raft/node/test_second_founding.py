@@ -14,13 +14,13 @@ import peer
 from tracker_raft import (
     BadRequest,
     LocalError,
+    OtherFounding,
     P2PError,
     TrackerClient,
     TrackerNode,
     join,
     new_secret,
 )
-from tracker_raft.errors import OtherFounding
 from tracker_raft.identity.known_founding import FILE_NAME
 from tracker_raft.raft.reconfiguration import history_keeper
 from tracker_raft.testing import placeholder

@@ -139,6 +139,8 @@ def test_a_hello_with_an_odd_field_is_refused_and_no_more(key: str) -> None:
     fits = {
         "probe": [False, True],
         "joining": [False, True],
+        "leads": [False, True],
+        "founding": [0, 2**62 + 1, 2**63 - 1],
         "index": [0],
         "members": [()],
         "software": [""],

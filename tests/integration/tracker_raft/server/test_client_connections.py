@@ -51,6 +51,9 @@ class Host:
 
     def greet(self, connection: ClientConnection) -> None: ...
 
+    def founding(self, known: int) -> None:
+        return None
+
     def hello(self) -> dict[str, Any]:
         return {}
 
