@@ -202,6 +202,13 @@ class Features:
     """A job takes at most one other change out of a failed release, so retention spares no further
     provisional versions (:mod:`tracker_raft.fleet.machine.rollouts.provisional`)."""
 
+    continued_numbers = Feature(12)
+    """A removed name that is published again continues its numbers
+    (:mod:`tracker_raft.machine.names.removed`)."""
+    conditions = Feature(12)
+    """A write can require a version's content, and a publish or a removal the version that a name
+    is at. A removal can report any number of versions."""
+
 
 # The same numbers, for code that has only a number: requests, clients and messages.
 MEMBERS_SINCE: Final = Features.logged_members.since

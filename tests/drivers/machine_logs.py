@@ -14,6 +14,7 @@ from tracker_raft.config import MachineLimits
 from tracker_raft.machine import TrackerMachine
 from tracker_raft.protocol.entries import pack_entry, pack_operation
 from tracker_raft.protocol.signatures import Signature
+from tracker_raft.versions import NEWEST
 
 LIMITS = MachineLimits(
     files_max=4,
@@ -111,6 +112,15 @@ expectations = st.none() | st.integers(0, 2)
 tag_words = body(
     "tag", name=names, tag=tags, version=st.integers(1, 3), expected=expectations
 ) | body("untag", name=names, tag=tags, expected=st.none() | st.integers(1, 2))
+conditional_words = st.one_of(
+    st.builds(
+        lambda plain, terms: plain | terms,
+        publishes,
+        body("publish_if", expected=st.integers(0, 2), tag=tags | st.just("")),
+    ),
+    body("remove_if", name=names, expected=st.integers(0, 2)),
+    body("remove", name=names, expected_content=contents, listed=st.just((1,))),
+)
 
 
 def new_signature(time_ms: int, version: int) -> bytes:
@@ -280,6 +290,7 @@ valid_bodies = st.one_of(
     signed_words,
     batches,
     removes,
+    conditional_words,
     tag_words,
     tag_words,
     retentions,
@@ -353,8 +364,8 @@ ANN, BOB = (
     Logged(0, ((0, 0, 0, {"op": "open_session", "by": ("reader", name, key.hex(), "h")}),))
     for name, key in zip(("ann", "bob"), CONTENTS, strict=False)
 )
-RISE, RISE_3, RISE_4, RISE_5 = (
-    Logged(0, ((0, 0, 0, {"op": "raise_version", "version": n}),)) for n in (2, 3, 4, 5)
+RISE, RISE_3, RISE_4, RISE_5, RISE_NEWEST = (
+    Logged(0, ((0, 0, 0, {"op": "raise_version", "version": n}),)) for n in (2, 3, 4, 5, NEWEST)
 )
 
 
@@ -363,6 +374,7 @@ def logs(draw: st.DrawFn) -> list[Logged]:
     """A log as a cluster may make it: two sessions, mostly sane, time that stutters and jumps."""
     first = [[OPEN, OPEN], [OPEN, OPEN, RISE], [OPEN, OPEN, RISE_3], [RISE_3, ANN, BOB]]
     first += [[OPEN, OPEN, RISE_4], [RISE_4, ANN, BOB], [OPEN, OPEN, RISE_5], [RISE_5, ANN, BOB]]
+    first += [[OPEN, OPEN, RISE_NEWEST]]
     entries = [*draw(st.sampled_from(first))]
     seqs, time_ms = {1: 0, 2: 0}, 0
     for _ in range(draw(st.integers(1, 12))):

@@ -157,6 +157,15 @@ def publishes(log):
     log.write(ops.Remove("c"))
 
 
+@story(1)
+def removed_name_is_published_again(log):
+    log.write(publish("a", "old"), ops.Remove("a"), publish("a", "new"), publish("a", "new"))
+    log.note(ops.NextVersions(("a",)), lambda found: found.get("conditions"))
+    log.write({"op": "remove", "name": "a", "listed": (1,)})
+    log.write(publish("b", "new"))
+    log.write({"op": "remove", "name": "b@v1", "expected_content": content("old")})
+
+
 @story(1, session_skip_max=10, session_reply_units_max=2)
 def session_limits(log):
     log.write({"op": "open_session", "secret_hash": content("secret"), "by": user("ann")})

@@ -49,6 +49,9 @@ def draw_write(random: Random, client: str, step: int) -> Operation:
     match random.randrange(21):
         case 0 | 1 | 2 | 3 | 4:
             return commands.Publish(text, content, 1, 100, PIECE_BYTES)
+        case 8 if step % 2:
+            file = newest(client), content, 1, 100, PIECE_BYTES
+            return commands.PublishIf(*file, replace=True, expected=0, tag=TAG)
         case 5 | 6 | 7 | 8:
             return commands.Publish(newest(client), content, 1, 100, PIECE_BYTES, replace=True)
         case 9:
@@ -56,8 +59,11 @@ def draw_write(random: Random, client: str, step: int) -> Operation:
             return commands.PublishMany.of(
                 [NewFile(name, content_of(name), 1, 100, PIECE_BYTES) for name in files]
             )
-        case 10 | 11:
+        case 10:
             return commands.Remove(f"{client}/{random.randrange(step + 1)}")
+        case 11:
+            name = f"{client}/{random.randrange(step + 1)}"
+            return commands.RemoveIf(name, expected=1) if step % 2 else commands.Remove(name)
         case 12:
             return commands.Tag(newest(client), TAG, random.randint(1, 1 + step // 5))
         case 13 if step % 4 == 3:

@@ -224,6 +224,7 @@ class NextVersions(Operation):
     Reply: ``{"next": [[version, time_ms]...]}``: the number of the next version of each name, and
     the time of its newest signature, which the next one must exceed; 0 for none. From cluster
     version 7 on it also has ``"meta": true``, because earlier releases drop metadata in silence.
+    From version 12 on it has ``"conditions": true``, for the same reason.
     """
 
     names: tuple[str, ...]

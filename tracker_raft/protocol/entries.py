@@ -16,7 +16,8 @@ two thirds more bytes.
 From cluster version 3 on, a signed publish has ``signature`` at the end of either array.
 
 From cluster version 7 on, ``w`` is the Unix time by the leader's clock. It dates new versions for
-people, and decides nothing. A publish with metadata is a map.
+people, and limits the time of the signature that a removed name leaves behind. A publish with
+metadata is a map.
 """
 
 from __future__ import annotations

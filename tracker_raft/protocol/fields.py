@@ -110,6 +110,12 @@ def check_content(what: str, value: object) -> bytes:
     return value
 
 
+def check_expected_content(value: object) -> None:
+    """Check the field ``expected_content`` of a write: empty, or a content id."""
+    if value != b"":
+        check_content("expected_content", value)
+
+
 def check_name(value: object) -> str:
     """Return ``value`` if it is a valid name: 1 to 512 bytes, in segments separated by ``/``, none
     of them empty, ``.`` or ``..``.

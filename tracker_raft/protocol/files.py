@@ -6,7 +6,7 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
-from tracker_raft.errors import BadRequest
+from tracker_raft.errors import BadRequest, Unsupported
 from tracker_raft.protocol.costs import BYTES_ONLY
 from tracker_raft.protocol.fields import (
     CONTENT_HEX_CHARS,
@@ -19,11 +19,15 @@ from tracker_raft.protocol.fields import (
     PIECE_BYTES_MIN,
     PLAIN_NAME,
     PLAIN_SEGMENT,
+    VERSION_MAX,
+    brief,
     check_bool,
     check_content,
+    check_expected_content,
     check_int,
     check_name,
     check_new_name,
+    check_tag,
     check_text,
     split_reference,
     split_version,
@@ -39,6 +43,10 @@ from tracker_raft.protocol.operation import (
 )
 from tracker_raft.protocol.roles import PUBLISHER, READER
 from tracker_raft.protocol.signatures import check_signature
+from tracker_raft.versions import SOFTWARE_SINCE, Features
+
+LISTED_VERSIONS_MAX: Final = 8_192
+"""The most versions that a removal can name as listed. No name has as many."""
 
 
 @write("publish", since=1, role=PUBLISHER, names="name", phrase="published {name} {detail}")
@@ -103,6 +111,55 @@ class Publish(Operation):
     def audit(self, ok: Reply) -> AuditRows:
         if ok["created"]:
             yield 0, self.name, f"v{ok['file']['version']}"
+
+
+@write("publish_if", since=12, role=PUBLISHER, names="name", phrase="published {name} {detail}")
+class PublishIf(Publish):
+    """Publish, but only while a reference is at the version ``expected``. Otherwise the reply is
+    ``conflict``, even if the name has this content already.
+
+    It is an operation of its own, because older trackers would ignore a field.
+    """
+
+    expected: int = 0
+    """The version that ``tag``, or else the bare name, must be at. 0 expects none."""
+    tag: str = ""
+    """A tag that moves to the new version in the same step. It stays if no version is created."""
+    pointer: bytes = b""
+    """The signed statement that ``tag`` refers to the next version, as in ``tag``."""
+
+    def __post_init__(self) -> None:
+        Publish.__post_init__(self)
+        check_int("expected", self.expected, 0, VERSION_MAX)
+        if self.tag != "":
+            check_tag(self.tag)
+        if self.pointer != b"":
+            check_signature("pointer", self.pointer)
+
+    @staticmethod
+    def width(body: Mapping[str, Any]) -> int:
+        return 2
+
+    def audit(self, ok: Reply) -> AuditRows:
+        for at, name, version in Publish.audit(self, ok):
+            yield at, name, f"{version} as {self.tag}" if self.tag else version
+
+
+def conditions_unsupported() -> Unsupported:
+    """Return the refusal of a condition that the cluster cannot check yet."""
+    since = Features.conditions.since
+    return Unsupported(
+        f"this condition needs cluster version {since}; nothing was done. Upgrade all trackers to "
+        f"release {SOFTWARE_SINCE[since]} or later"
+    )
+
+
+def other_files(versioned: str) -> str:
+    """Return the message for a record whose number has other content by now."""
+    return (
+        f"{versioned} has other files than the record that was given, because its number was used "
+        f"again, as after a restore; nothing was done. Look it up again"
+    )
 
 
 UNDO_FIELDS: Final = ("expected_newest", "gives_up")
@@ -205,21 +262,51 @@ def plain_numbers(sizes: Sequence[Any], manifests: Sequence[Any], pieces: Sequen
 class Remove(Operation):
     """Remove a name with all its versions, or one version of it (``a@v3``).
 
-    Reply: ``{"removed": [FileRecord...]}``, oldest first. ``not_found`` when there is none.
+    Reply: ``{"removed": [FileRecord...]}``, oldest first. ``not_found`` when there is none. A
+    reply holds only the newest 256 records; see ``listed``.
     """
 
     name: str
     pointer: bytes = b""
     """The signed statement of which version becomes the newest, for when the newest of several
     versions is removed. The reply is ``outdated`` if it names another one."""
+    expected_content: bytes = b""
+    """The content id that the version must have, or else the reply is ``not_found``. Empty skips
+    the check. It needs cluster version 12."""
+    listed: tuple[int, ...] | None = None
+    """The versions whose records the caller has. The reply has those that it removes only as
+    numbers, in ``"listed"``, except for the newest. If the other records do not fit, nothing is
+    removed, and the reply has ``"too_many": true``. None removes all the same. The field is ignored
+    before cluster version 12."""
 
     def __post_init__(self) -> None:
         split_version(self.name)
         if self.pointer != b"":
             check_signature("pointer", self.pointer)
+        check_expected_content(self.expected_content)
+        if self.listed is not None:
+            if type(self.listed) is not tuple or len(self.listed) > LISTED_VERSIONS_MAX:
+                raise BadRequest(
+                    f"listed is {brief(self.listed)}, expected up to {LISTED_VERSIONS_MAX} numbers"
+                )
+            for version in self.listed:
+                check_int("a listed version", version, 1, VERSION_MAX)
 
     def audit(self, ok: Reply) -> AuditRows:
-        yield 0, self.name, ""
+        if ok["removed"]:
+            yield 0, self.name, ""
+
+
+@write("remove_if", since=12, role=PUBLISHER, names="name", phrase="removed {name}")
+class RemoveIf(Remove):
+    """Remove, but only while ``expected`` is the newest version of the name. Otherwise the reply is
+    ``conflict``, or ``not_found`` if the name has no version."""
+
+    expected: int = 0
+
+    def __post_init__(self) -> None:
+        Remove.__post_init__(self)
+        check_int("expected", self.expected, 0, VERSION_MAX)
 
 
 @read("lookup", role=READER)

@@ -16,6 +16,7 @@ from tracker_raft.protocol.fields import (
     brief,
     check_bool,
     check_content,
+    check_expected_content,
     check_int,
     check_name,
     check_peer,
@@ -71,6 +72,8 @@ class Tag(Operation):
     """For a move back from the newest version: signed statements that an earlier one is the newest,
     with the time of the statement that they replace. One applies if the newest version gives way to
     a push. They are ignored before cluster version 10."""
+    expected_content: bytes = b""
+    """The content id that the version must have, as in ``remove``."""
 
     def __post_init__(self) -> None:
         if not isinstance(self.pointers, tuple) or len(self.pointers) > RETREATS_MAX:
@@ -81,6 +84,7 @@ class Tag(Operation):
             check_signature("pointer", pointer)
         check_name(self.name)
         check_tag(self.tag)
+        check_expected_content(self.expected_content)
         check_int("gives_up", self.gives_up, 0, INTEGER_MAX)
         check_int("version", self.version, 1, VERSION_MAX)
         if self.expected is not None:
@@ -109,12 +113,17 @@ class Untag(Operation):
     tag: str
     expected: int | None = None
     """The version that the tag must refer to now; None: not checked."""
+    expected_content: bytes = b""
+    """The content id that the version ``expected`` must have, as in ``remove``."""
 
     def __post_init__(self) -> None:
         check_name(self.name)
         check_tag(self.tag)
         if self.expected is not None:
             check_int("expected", self.expected, 1, VERSION_MAX)
+        check_expected_content(self.expected_content)
+        if self.expected_content and self.expected is None:
+            raise BadRequest("expected_content is given without the version, expected")
 
     def audit(self, ok: Reply) -> AuditRows:
         yield 0, self.name, self.tag

@@ -36,7 +36,7 @@ from tracker_raft.protocol.access import Actor
 from tracker_raft.protocol.commands import INTEGER_MAX, Level, Operation, check_int
 from tracker_raft.protocol.entries import ROWS_SINCE, pack_operation, pack_publish
 from tracker_raft.protocol.envelope import level_of, numbered, request_of
-from tracker_raft.protocol.files import UNDO_FIELDS
+from tracker_raft.protocol.files import UNDO_FIELDS, conditions_unsupported
 from tracker_raft.protocol.meta import META_FIELDS, meta_unsupported
 from tracker_raft.protocol.signatures import (
     SIGNED_FIELDS,
@@ -76,6 +76,7 @@ from tracker_raft.versions import (
     RELEASES_SINCE,
     SIGNED_SINCE,
     SOFTWARE_SINCE,
+    Features,
 )
 
 _BEYOND_ROW = (*META_FIELDS, *UNDO_FIELDS)
@@ -115,6 +116,8 @@ def _check_fields_allowed(operation: Operation, version: int, agents: AgentServi
             f"{RELEASES_SINCE}; it rises when all trackers run release "
             f"{SOFTWARE_SINCE[RELEASES_SINCE]} or later. Nothing was done"
         )
+    if version < Features.conditions.since and getattr(operation, "expected_content", None):
+        raise conditions_unsupported()
     agents.check_fields(operation, version)
 
 

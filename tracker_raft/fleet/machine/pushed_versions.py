@@ -105,7 +105,7 @@ class PushedVersions(StatePart):
         for name, version in sorted(given_up):
             kept, going = registry.versions_of(name), registry.may_go(name, Pressure.NEXT_VERSION)
             versions = [one for one in kept if one.version == version and version in going]
-            if versions and len(kept) > 1:  # else the name would end, and its numbers begin again
+            if versions and len(kept) > 1:  # else the name would end
                 self._give_up(registry, name, versions[0], (place[0], place[1] + count))
                 count += 1
         return count

@@ -450,8 +450,7 @@ class PushTable(TimedPart):
         return self.jobs.rows, self._attempts.names
 
     def forget(self, name: str) -> None:
-        """Forget the ended pushes of a removed name, whose version numbers begin again. Pushes with
-        a lease go on."""
+        """Forget the ended pushes of a removed name. Pushes with a lease go on."""
         self.jobs.forget(name)
         for one in self._attempts.of_name(name):
             if not one.pushes:

@@ -24,6 +24,7 @@ from tracker_raft.protocol.fields import (
     brief,
     check_bool,
     check_content,
+    check_expected_content,
     check_int,
     check_peer,
     check_text,
@@ -297,9 +298,12 @@ class KeepVersion(Operation):
     check: bool = False
     """Whether the chosen agents must hash their copies again, except the ``inherited`` files."""
     inherited: str = ""
+    expected_content: bytes = b""
+    """The content id that the version must have, as in ``remove``."""
 
     def __post_init__(self) -> None:
         split_reference(self.name)
+        check_expected_content(self.expected_content)
         check_int("copies", self.copies, 0, KEPT_COPIES_MAX)
         check_labels("on", self.on)
         check_text("apart", self.apart, LABEL_BYTES_MAX)

@@ -20,6 +20,7 @@ from tracker_raft.protocol.fields import (
     NAME_BYTES_MAX,
     brief,
     check_bool,
+    check_expected_content,
     check_int,
     check_peer,
     check_text,
@@ -99,8 +100,11 @@ class AddPlacement(Operation):
     soak_ms: int | None = None
     """How long a server keeps its turn after it has loaded a new version. None leaves that to the
     agents. It needs cluster version 10."""
+    expected_content: bytes = b""
+    """The content id that the version must have, as in ``remove``."""
 
     def __post_init__(self) -> None:
+        check_expected_content(self.expected_content)
         check_bool("ahead", self.ahead)
         split_reference(self.name)
         check_labels("on", self.on)
@@ -150,9 +154,12 @@ class EndPlacement(Operation):
 
     name: str
     on: str = ""
+    expected_content: bytes = b""
+    """The content id that the version must have if it still exists, as in ``remove``."""
 
     def __post_init__(self) -> None:
         split_reference(self.name)
+        check_expected_content(self.expected_content)
         check_labels("on", self.on)
 
     def audit(self, ok: Reply) -> AuditRows:

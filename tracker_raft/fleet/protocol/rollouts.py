@@ -15,6 +15,7 @@ from tracker_raft.protocol.fields import (
     INTEGER_MAX,
     LABEL_BYTES_MAX,
     check_bool,
+    check_expected_content,
     check_int,
     check_peer,
     check_text,
@@ -117,9 +118,12 @@ class SkipHost(Operation):
     name: str
     host: str
     """The host to skip, given by its name or by the peer id of its agent."""
+    expected_content: bytes = b""
+    """The content id that the version must have, as in ``remove``."""
 
     def __post_init__(self) -> None:
         split_reference(self.name)
+        check_expected_content(self.expected_content)
         check_text("host", self.host, LABEL_BYTES_MAX, empty=False)
 
     def audit(self, ok: Reply) -> AuditRows:

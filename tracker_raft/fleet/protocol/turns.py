@@ -20,6 +20,7 @@ from tracker_raft.protocol.fields import (
     NAME_BYTES_MAX,
     brief,
     check_content,
+    check_expected_content,
     check_int,
     check_peer,
     check_text,
@@ -157,9 +158,12 @@ class RetryRollout(Operation):
     steers = True
 
     name: str
+    expected_content: bytes = b""
+    """The content id that the version must have, as in ``remove``."""
 
     def __post_init__(self) -> None:
         split_reference(self.name)
+        check_expected_content(self.expected_content)
 
     def audit(self, ok: Reply) -> AuditRows:
         if count := ok["cleared"]:

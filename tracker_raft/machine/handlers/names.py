@@ -6,9 +6,11 @@ from typing import TYPE_CHECKING
 
 from tracker_raft.errors import Conflict, NotFound
 from tracker_raft.machine.handlers.dispatch import Call, handler
-from tracker_raft.machine.names.record import VersionHistory
+from tracker_raft.machine.names.conditions import require_at, require_content
+from tracker_raft.machine.names.record import VersionHistory, require_signed
 from tracker_raft.protocol import commands as ops
 from tracker_raft.protocol.operation import Reply
+from tracker_raft.protocol.signatures import time_of
 
 if TYPE_CHECKING:
     from tracker_raft.machine.tables import Tables
@@ -30,6 +32,24 @@ def publish(op: ops.Publish, tables: Tables, call: Call) -> Reply:
 
 
 @handler
+def publish_if(op: ops.PublishIf, tables: Tables, call: Call) -> Reply:
+    registry, (index, position) = tables.registry, tables.changes.place
+    history = registry.history(op.name)
+    require_at(op.name, op.tag, history, op.expected)
+    if not op.tag:
+        return publish(op, tables, call)
+    number, after_ms = registry.next_version(op.name)[0], time_of(history.pointer(op.tag))
+    require_signed(f"{op.name}@{op.tag}", op.pointer, number, after_ms)
+    registry.require_tags(op.name, (op.tag,))
+    move = ops.Tag(op.name, op.tag, number, pointer=op.pointer)
+    published = publish(op, tables, call)
+    if published["created"]:  # all that could refuse the tag is checked above
+        tables.changes.place = index, position + 1
+        published["file"] = registry.tag(move)["file"]
+    return published
+
+
+@handler
 def publish_many(op: ops.PublishMany, tables: Tables, call: Call) -> Reply:
     published = tables.registry.publish_many(op, call.actor)
     if tables.bound_names.names:
@@ -40,6 +60,7 @@ def publish_many(op: ops.PublishMany, tables: Tables, call: Call) -> Reply:
 
 @handler
 def remove(op: ops.Remove, tables: Tables, call: Call) -> Reply:
+    require_content(tables.registry, op.name, op.expected_content)
     removed = tables.registry.remove(op)
     if any(tables.fleet.by_name) and tables.registry.is_new(name := op.name.partition("@")[0]):
         tables.fleet.name_removed(name)
@@ -47,7 +68,17 @@ def remove(op: ops.Remove, tables: Tables, call: Call) -> Reply:
 
 
 @handler
+def remove_if(op: ops.RemoveIf, tables: Tables, call: Call) -> Reply:
+    name, version = ops.split_version(op.name)
+    history = tables.registry.history(name)
+    history.require(name, version)
+    require_at(name, "", history, op.expected)
+    return remove(op, tables, call)
+
+
+@handler
 def tag(op: ops.Tag, tables: Tables, call: Call) -> Reply:
+    require_content(tables.registry, f"{op.name}@v{op.version}", op.expected_content)
     if op.gives_up:
         tables.fleet.require_unfinished(f"{op.name}@{op.tag}", op.gives_up)
     return tables.registry.tag(op)
@@ -55,6 +86,7 @@ def tag(op: ops.Tag, tables: Tables, call: Call) -> Reply:
 
 @handler
 def untag(op: ops.Untag, tables: Tables, call: Call) -> Reply:
+    require_content(tables.registry, f"{op.name}@v{op.expected}", op.expected_content)
     return tables.registry.untag(op)
 
 
@@ -123,8 +155,9 @@ def versions(op: ops.Versions, tables: Tables, call: Call) -> Reply:
 def next_versions(op: ops.NextVersions, tables: Tables, call: Call) -> Reply:
     sees = tables.namespaces.view(call.actor)
     shown = [name if sees is None or sees(name) else "" for name in op.names]
-    found = {"next": [tables.registry.next_version(name) for name in shown]}
-    return {**found, "meta": True} if tables.features.metadata else found
+    found: Reply = {"next": [tables.registry.next_version(name) for name in shown]}
+    found |= {"meta": True} if tables.features.metadata else {}
+    return {**found, "conditions": True} if tables.features.conditions else found
 
 
 @handler

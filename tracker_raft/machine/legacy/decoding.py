@@ -43,3 +43,5 @@ def _unknown_fields(op: str, features: Features) -> Iterator[str]:
         yield "index"
     if op == "tag" and not features.room_for_pushes:
         yield "pointers"
+    if not features.conditions:
+        yield from ("expected_content", "listed")

@@ -4,6 +4,8 @@
 * :mod:`.record` packs the versions and tags of one name into bytes.
 * :mod:`.retention` says why a version stays, and remembers the dropped ones. :mod:`.backed_up`
   remembers those of the last backup.
+* :mod:`.removed` remembers the numbers of removed names.
+* :mod:`.conditions` checks what a write requires of a name.
 * :mod:`.release_rules` is the interface of what pushes and rollouts add.
 * :mod:`.about` has the time, the publisher and the metadata of a version, and :mod:`.descent`
   encodes what a push adds to that.

@@ -132,7 +132,7 @@ def row_of(
 
 
 class VersionHistory(NamedTuple):
-    """The versions and tags of a name; empty for a name that is not bound."""
+    """The versions and tags of a name. One that is not bound has none, but may have had some."""
 
     highest: int = 0
     """The highest version number used so far."""
@@ -142,6 +142,8 @@ class VersionHistory(NamedTuple):
     pointers: Pointers = ()
     keep: int = 0
     """The name's own number of kept versions, or 0 for that of the cluster."""
+    former_signed_ms: int = 0
+    """For a removed name: what :attr:`signed_ms` was before the removal."""
 
     def pointer(self, tag: str = "") -> bytes:
         """Return the signed statement of where ``tag`` points, or empty bytes if there is none."""
@@ -151,8 +153,9 @@ class VersionHistory(NamedTuple):
     def signed_ms(self) -> int:
         """The time of the latest signature that says which version is the newest, or 0 if there is
         none."""
-        newest = self.kept[-1].signature if self.kept else b""
-        return max(time_of(newest), time_of(self.pointer()))
+        if not self.kept:
+            return self.former_signed_ms
+        return max(time_of(self.kept[-1].signature), time_of(self.pointer()))
 
     def with_pointers(self, changed: Mapping[str, bytes]) -> VersionHistory:
         """Return a copy with the signed tag pointers in ``changed``. Empty pointers, and pointers
@@ -259,7 +262,7 @@ def _to_wire(
 
 def to_pack(history: VersionHistory) -> tuple[object, ...]:
     """Return a name's versions and tags as the tuple that msgpack stores."""
-    highest, kept, tags, pointers, keep = history
+    highest, kept, tags, pointers, keep, _ = history
     rows = [one[:] if one.about else row_of(one[:UNSIGNED], *one[UNSIGNED:]) for one in kept]
     if keep:
         return highest, rows, tags, pointers, keep

@@ -3,7 +3,8 @@
 Rules
 -----
 * A name has versions 1, 2, 3..., of which the newest ``versions_per_name_max`` are kept. A number
-  is never reused while the name exists. Removing the last version removes the name.
+  is never reused. Removing the last version removes the name, and only its numbers are remembered
+  (:mod:`~machine.names.removed`).
 * A new version drops those that have no reason to stay (:mod:`~machine.names.retention`).
 * Publishing the newest content again changes nothing, unless it comes with other metadata. That,
   like other content, makes the next version and needs ``replace``.
@@ -47,6 +48,7 @@ from tracker_raft.machine.names.history import ChangeHistory
 from tracker_raft.machine.names.name_index import NameIndex
 from tracker_raft.machine.names.record import (
     ACCOUNT_AT,
+    RECORDS_MAX,
     UNSIGNED,
     NewName,
     Version,
@@ -57,6 +59,7 @@ from tracker_raft.machine.names.record import (
     row_of,
 )
 from tracker_raft.machine.names.release_rules import ReleaseRules, StagedVersions
+from tracker_raft.machine.names.removed import RemovedNames
 from tracker_raft.machine.names.retention import DroppedContents, Uses, unretained, version_reasons
 from tracker_raft.machine.part import StatePart
 from tracker_raft.machine.settings import ReplicatedSettings
@@ -136,6 +139,8 @@ class Registry(StatePart):
         self.backed_up = BackedUp(digest, settings)
         self._features = features
         self._dropped = DroppedContents(digest)
+        self._removed = RemovedNames(digest)
+        self._removed_names = self._removed.rows
         self._limits = limits
         self._digest = digest
         self._changes = changes
@@ -165,7 +170,7 @@ class Registry(StatePart):
         file = naming.fields_of(wanted, signature, self.about(actor, naming.meta_of(wanted)))
         if wanted.name not in self._files:
             self.accounts.require(account, 1, wanted.size)
-            if wanted.name not in self._pushed_names:
+            if wanted.name not in self._pushed_names and wanted.name not in self._removed_names:
                 return self._bind(file, signature, account)
             naming.require_next(wanted.name, signature, self._reserved(wanted.name))
             self._require_name(wanted.name)
@@ -372,6 +377,7 @@ class Registry(StatePart):
         after = sorted([*self._staying(name, history, version.version), version])
         self._unseeded.forget(version.content)
         if not history.kept:
+            self._removed.forget(name)
             self._files[name] = b""
             self._digest.add("file", name, b"")
             self._names.add(name)
@@ -383,18 +389,20 @@ class Registry(StatePart):
 
     def homes(self, names: Sequence[str]) -> Homes | None:
         """Return the table shard of each of these distinct names, for :meth:`bind`. None means that
-        a name exists or is being pushed, or that the limit is reached."""
+        a name exists, was removed or is being pushed, or that the limit is reached."""
         if len(names) > self._limits.files_max - self._count:
             return None
         if self._pushed_names and any(name in self._pushed_names for name in names):
+            return None
+        if self._removed_names and not self._removed_names.keys().isdisjoint(names):
             return None
         homes = self._files.homes(names)
         return None if any_in(homes, names) else homes
 
     def is_free(self, name: str) -> bool:
-        """Whether ``name`` is new, has no push, and the limit is not reached."""
+        """Whether ``name`` is new, was not removed, has no push, and the limit is not reached."""
         is_new = name not in self._files and name not in self._pushed_names
-        return is_new and self._count < self._limits.files_max
+        return is_new and name not in self._removed_names and self._count < self._limits.files_max
 
     def is_new(self, name: str) -> bool:
         """Whether ``name`` has no version."""
@@ -521,12 +529,19 @@ class Registry(StatePart):
         removed = kept if version is None else [r for r in kept if r.version == version]
         if not removed:
             raise not_found(name, version, history)
+        if wanted.listed is not None:
+            listed = {*wanted.listed} - {removed[-1].version}  # that record has the present tags
+            known = [one.version for one in removed if one.version in listed]
+            removed = [one for one in removed if one.version not in listed]
+            if len(removed) > RECORDS_MAX:
+                return {"removed": [], "too_many": True}
         remaining = [] if version is None else [r for r in kept if r.version != version]
         if remaining and wanted.pointer:
             signed = name, wanted.pointer
             naming.require_signed(*signed, remaining[-1].version, history.signed_ms)
         self._replace(name, history, history.highest, remaining, wanted.pointer)
-        return {"removed": history.to_wire(name, removed)}
+        reply = {"removed": history.to_wire(name, removed)}
+        return {**reply, "listed": known} if wanted.listed else reply
 
     def take_away(self, name: str, versions: Sequence[int], place: Place) -> int:
         """Remove these unseeded versions if they may go, and return the number of changes.
@@ -626,6 +641,8 @@ class Registry(StatePart):
                 left = left.with_pointers({"": pointer})
             self.store(name, left)
         else:
+            if self._features.continued_numbers:
+                self._removed.add(name, self._reserved(name), self.wall_ms)
             self._digest.remove("file", name, self._files[name])
             del self._files[name]
             self._count -= 1
@@ -812,7 +829,7 @@ class Registry(StatePart):
     def history(self, name: str) -> VersionHistory:
         """Return the versions and tags of ``name``. They are empty if it is not published."""
         packed = self._files.get(name)
-        return VersionHistory() if packed is None else naming.unpack(packed)
+        return self._removed.history(name) if packed is None else naming.unpack(packed)
 
     # -- snapshot ---------------------------------------------------------------------------------
 
@@ -821,7 +838,7 @@ class Registry(StatePart):
         name."""
         rows = "files", "file", itemgetter(1), self._rows_after
         files = Table(*rows, check_files, self.load, all_rows, self._many_after)
-        return files, *self._dropped.tables()
+        return files, *self._dropped.tables(), self._removed.table()
 
     def _rows_after(self, name: str | None) -> Iterator[tuple[str, Row]]:
         for found in self._names.after(name):

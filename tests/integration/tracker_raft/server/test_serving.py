@@ -205,6 +205,8 @@ GOOD: Final[dict[str, Any]] = {
     "zone": "z",
     "agents": ["p"],
     "before": 0,
+    "expected_content": b"",
+    "listed": [1],
 }
 """Of each field, by its name, a value that is right."""
 COLUMNS: Final = {"manifest_bytes": [1, 1], "piece_bytes": [1 << 14, 1 << 14]}

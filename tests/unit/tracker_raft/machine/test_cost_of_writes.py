@@ -178,7 +178,7 @@ def test_only_reviewed_operations_let_the_fleet_rest():
     Add it here only if it changes no rights and starts none of the fleet's timed work."""
     assert sorted(LETS_FLEET_REST) == [
         *("close_session", "complete", "dropped", "join", "join_many", "leave", "list", "lookup"),
-        *("next_versions", "open_session", "peers", "publish", "publish_many", "remove", "renew"),
-        *("retention", "retention_of", "set_own_retention", "set_retention", "tag", "untag"),
-        "versions",
+        *("next_versions", "open_session", "peers", "publish", "publish_if", "publish_many"),
+        *("remove", "remove_if", "renew", "retention", "retention_of", "set_own_retention"),
+        *("set_retention", "tag", "untag", "versions"),
     ]

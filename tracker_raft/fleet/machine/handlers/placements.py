@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 from tracker_raft.fleet.protocol.turns import turns_too_early
 from tracker_raft.machine.handlers.dispatch import Call, handler
 from tracker_raft.machine.handlers.names import require_seen
+from tracker_raft.machine.names.conditions import refuse_other_content, require_content
 from tracker_raft.protocol import commands as ops
 from tracker_raft.protocol.operation import Reply
 
@@ -21,6 +22,7 @@ def _require_turns(tables: Tables) -> None:
 
 @handler
 def place(op: ops.AddPlacement, tables: Tables, call: Call) -> Reply:
+    require_content(tables.registry, op.name, op.expected_content)
     if op.is_paced:
         _require_turns(tables)
     return tables.placements.place(op, call.actor, call.time_ms)
@@ -28,11 +30,13 @@ def place(op: ops.AddPlacement, tables: Tables, call: Call) -> Reply:
 
 @handler
 def preheat(op: ops.Preheat, tables: Tables, call: Call) -> Reply:
+    require_content(tables.registry, op.name, op.expected_content)
     return tables.placements.place(op, call.actor, call.time_ms)
 
 
 @handler
 def unplace(op: ops.EndPlacement, tables: Tables, call: Call) -> Reply:
+    refuse_other_content(tables.registry, op.name, op.expected_content)
     return tables.placements.unplace(op, call.time_ms)
 
 
@@ -80,11 +84,13 @@ def report_running(op: ops.ReportRunning, tables: Tables, call: Call) -> Reply:
 
 @handler
 def skip_host(op: ops.SkipHost, tables: Tables, call: Call) -> Reply:
+    require_content(tables.registry, op.name, op.expected_content)
     return tables.placements.skip(op)
 
 
 @handler
 def retry_rollout(op: ops.RetryRollout, tables: Tables, call: Call) -> Reply:
+    require_content(tables.registry, op.name, op.expected_content)
     return tables.placements.retry(op.name)
 
 
@@ -157,6 +163,7 @@ def needed_copies(op: ops.ReadNeededCopies, tables: Tables, call: Call) -> Reply
 
 @handler
 def keep(op: ops.KeepVersion, tables: Tables, call: Call) -> Reply:
+    require_content(tables.registry, op.name, op.expected_content)
     return tables.placements.copies.keep(op, call.time_ms)
 
 
