@@ -242,6 +242,7 @@ class Peer(FleetCalls, OriginCalls):
         name: Reference | None = None,
         *,
         replace: bool = False,
+        expect: int | None = None,
         tag: str | None = None,
         meta: Meta | None = None,
         follow_links: bool = False,
@@ -263,7 +264,8 @@ class Peer(FleetCalls, OriginCalls):
         publish such an entry, name it in ``include`` without wildcards.
 
         After an error, the files are not served. The version may be published all the same: after
-        ``OutcomeUnknown``, or if the call has failed to move ``tag``, which is a second write.
+        ``OutcomeUnknown``, or if the call has failed to move ``tag``, which is a second write
+        unless there is ``expect``.
 
         Args:
             path: The file or directory.
@@ -271,6 +273,9 @@ class Peer(FleetCalls, OriginCalls):
                 ``NAME@TAG`` serves an existing version again, if the path has the same files.
             replace: Publish a new version if the name already has other files.
                 The retention policy may then drop an old version.
+            expect: Raise :class:`Conflict` unless ``tag``, or else the name, is at this version.
+                0 expects none. It implies ``replace``, and the tag moves in the same step. With
+                ``watch``, it applies to the first version.
             tag: A tag to move to the version.
             meta: The metadata of a new version, such as ``{"step": 120}``.
             follow_links: Publish the targets of symlinks instead of the symlinks.
@@ -302,7 +307,8 @@ class Peer(FleetCalls, OriginCalls):
             BadRequest: An argument is invalid.
             Conflict: The name has other files, and ``replace`` is not set. Or ``watch`` is set, and
                 the name was pushed or placed in a fleet. Or the directory has no files, and the
-                name has some.
+                name has some. Or the condition ``expect`` has failed.
+            Unsupported: There is ``expect``, and the cluster is below version 12.
             Contended: Other writers of the name were ahead until the deadline. Nothing changed, and
                 a repeat may succeed. It is also an ``Unavailable``, an ``Outdated`` and a
                 ``Conflict``, so catch it before ``Conflict``.
@@ -320,9 +326,18 @@ class Peer(FleetCalls, OriginCalls):
             from peer.files.records import note_shared
             from peer.files.selection import Selection
             from peer.transfer.announce import sources
-            from peer.transfer.announce.publishing import publish_one, shared_by, version_meant
+            from peer.transfer.announce.publishing import (
+                check_expect,
+                publish_one,
+                shared_by,
+                version_meant,
+            )
+        of_record = None if name is None else content_of(name)
         name = check_new_name(scan.share_name(path)) if name is None else reference_of(name)
         selection = Selection(include, exclude)
+        if expect is not None:
+            check_expect(self.trackers, name, expect)
+            replace = True
         note_shared(path)
         if watch or live:
             with LATE_IMPORT:
@@ -330,11 +345,11 @@ class Peer(FleetCalls, OriginCalls):
                 from peer.transfer.watching.watcher import Start, Watcher
             kind = LiveWatcher if live else Watcher
             watcher = kind(self, self._service, name, tag, meta, on_withdrawn, on_published)
-            how = logs, replace, allow_empty, rehash, progress
+            how = logs, replace, allow_empty, rehash, progress, expect
             return watcher.start(Start(path, follow_links, selection, *how))
         if logs:
             raise BadRequest("logs needs watch or live; any other share publishes each file once")
-        version = version_meant(self.trackers, name)
+        version = version_meant(self.trackers, name, of_record)
         if meta:
             self.trackers.require_meta(meta)
         address = self._service.start().address  # fail before hashing, which takes long
@@ -360,6 +375,7 @@ class Peer(FleetCalls, OriginCalls):
             on_withdrawn=on_withdrawn,
             tag=tag,
             meta=meta,
+            expect=expect,
             holder=holder,
         )
         return shared_by(self._service, holder, record, Path(path), address, listing.protected)

@@ -77,6 +77,7 @@ def share(
     tag: str | None = None,
     meta: Meta | None = None,
     replace: bool = False,
+    expect: int | None = None,
     follow_links: bool = False,
     rehash: bool = False,
     include: str | Sequence[str] = (),
@@ -105,6 +106,9 @@ def share(
         meta: The metadata of a new version, such as ``{"step": 120}``.
         replace: Publish a new version if the name already has other files.
             The retention policy may then drop an old version.
+        expect: Raise :class:`Conflict` unless ``tag``, or else the name, is at this version.
+            0 expects none. It implies ``replace``, and the tag moves in the same step. With
+            ``watch``, it applies to the first version.
         follow_links: Publish the targets of symlinks instead of the symlinks.
         rehash: Hash every file again, and ignore the hash cache.
         include: Take only the matching files of a directory. One pattern or a list, such as
@@ -127,7 +131,9 @@ def share(
 
     Raises:
         BadRequest: An argument is invalid.
-        Conflict: The name has other files, and ``replace`` is not set.
+        Conflict: The name has other files, and ``replace`` is not set. Or the condition ``expect``
+            has failed.
+        Unsupported: There is ``expect``, and the cluster is below version 12.
         Contended: Other writers of the name were ahead until the deadline. Nothing changed, and a
             repeat may succeed. It is also an ``Unavailable``, an ``Outdated`` and a ``Conflict``,
             so catch it before ``Conflict``.
@@ -146,6 +152,7 @@ def share(
             tag=tag,
             meta=meta,
             replace=replace,
+            expect=expect,
             follow_links=follow_links,
             rehash=rehash,
             include=include,

@@ -23,6 +23,7 @@ from tracker_raft.client.unserved import CONTENTS_MAX, without_seeder
 from tracker_raft.errors import BadRequest, LocalError, NotFound
 from tracker_raft.fleet.client.shortfalls import Shortfall, shortfalls
 from tracker_raft.protocol.commands import (
+    VERSION_MAX,
     FileRecord,
     Level,
     PeerRecord,
@@ -336,23 +337,31 @@ def _peer_row(peer: PeerRecord) -> tuple[str, ...]:
     'unplace' replaces it.
 
     \b
-    Example:
+    Examples:
       p2p-cluster rm models/a@v1
+      p2p-cluster rm models/a --expect 3
     """,
 )
 @click.argument("name", callback=checked(check_no_path, split_version))
+@click.option(
+    "--expect",
+    "expected",
+    type=click.IntRange(0, VERSION_MAX),
+    metavar="N",
+    help="Fail unless the newest version of NAME is N. With 0, NAME may only have an origin.",
+)
 @click.option("--yes", "-y", is_flag=True, help="Do not ask.")
 @trackers_option
 @json_option
-def rm(name: str, yes: bool, trackers: str | None, as_json: bool) -> None:
+def rm(name: str, expected: int | None, yes: bool, trackers: str | None, as_json: bool) -> None:
     with TrackerClient(settings=cluster_meant(trackers)) as client:
         placed = placements_of(client, name.partition("@")[0])
         if not yes and _is_at_terminal():
             _confirm(name, uses(split_version(name)[1], [found for _, found in placed]))
         try:
-            removed = client.remove(name)
+            removed = client.remove(name, expected=expected)
         except NotFound:
-            if not unbound(client, name):
+            if expected or not unbound(client, name):
                 raise
             removed = ()
             if not as_json:

@@ -40,7 +40,7 @@ from tracker_raft.cli.common import (
 from tracker_raft.cli.selection import trackers_option
 from tracker_raft.client.trust.decision import KEY_CHARS_MIN
 from tracker_raft.errors import Conflict, Contended, P2PError
-from tracker_raft.protocol.commands import BATCH_FILES_MAX, FileRecord, check_tag
+from tracker_raft.protocol.commands import BATCH_FILES_MAX, VERSION_MAX, FileRecord, check_tag
 from tracker_raft.protocol.meta import Metadata
 from tracker_raft.protocol.signatures import Signature
 from tracker_raft.support.output.printing import echo
@@ -72,6 +72,7 @@ WATCH_CURE = (
     \b
     Examples:
       p2p-cluster share model.bin --name models/a
+      p2p-cluster share model.bin --name models/a --expect 1
       p2p-cluster share ./reports --name team/reports --watch
       p2p-cluster share ./results --name team/results --live
       p2p-cluster share ./dataset --listen 0.0.0.0:7100 --advertise 10.0.0.5 --insecure
@@ -90,6 +91,12 @@ WATCH_CURE = (
     "version again, if PATH has the same files.",
 )
 @click.option("--replace", is_flag=True, help="Publish a new version if NAME already exists.")
+@click.option(
+    "--expect",
+    type=click.IntRange(0, VERSION_MAX),
+    metavar="N",
+    help="Fail unless the tag, or else the name, is at version N; 0: at none. Implies --replace.",
+)
 @click.option(
     "--watch",
     is_flag=True,
@@ -155,6 +162,7 @@ def share(
     each: bool,
     prefix: str,
     replace: bool,
+    expect: int | None,
     watch: bool,
     live: bool,
     logs: tuple[str, ...],
@@ -174,6 +182,11 @@ def share(
     _check_each(path, name, each, prefix, copies)
     if each and tag is not None:
         raise click.UsageError("--each publishes many files; --tag is for a single one")
+    if each and expect is not None:
+        raise click.UsageError("--each publishes many files; --expect is for a single one")
+    if expect is not None and name is not None and "@" in name:
+        raise click.UsageError("--expect is for a new version; give a --name without '@'")
+    replace |= expect is not None
     watch |= live
     if watch and (each or copies is not None):
         both = f"{'--live' if live else '--watch'} and {'--each' if each else '--copies'}"
@@ -226,11 +239,11 @@ def share(
                 if each:
                     shared = peer.share_each(path, prefix, **options)
                 else:
-                    shared = [peer.share(path, name, tag=tag, allow_empty=allow_empty, **options)]
+                    options |= {"tag": tag, "expect": expect, "allow_empty": allow_empty}
+                    shared = [peer.share(path, name, **options)]
             except Conflict as error:
-                if (name is not None and "@" in name) or isinstance(
-                    error, NotWatchable | WouldReveal | WouldEmpty | Contended
-                ):
+                has_remedy = isinstance(error, NotWatchable | WouldReveal | WouldEmpty | Contended)
+                if has_remedy or expect is not None or "@" in (name or ""):
                     raise
                 # The message of the tracker is for every client; this command can name its option.
                 whose = "" if each else _if_anothers(peer, name or share_name(path))

@@ -149,6 +149,7 @@ class FleetCalls(PeerCalls):
             keep=keep,
             base=base,
             base_content=base_content,
+            name_content=None if name is None else content_of(name),
             remove=remove,
             expect=expect,
             replace=replace,

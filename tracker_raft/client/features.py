@@ -37,10 +37,12 @@ class Feature:
 
 
 META_FEATURE: Final = Feature(lambda: commands.NextVersions(()), "meta")
+CONDITIONS_FEATURE: Final = Feature(lambda: commands.NextVersions(()), "conditions")
 
 
 class _Client(Protocol):
-    def call(self, operation: commands.Operation, *, deadline_s: Duration | None) -> Reply: ...
+    @property
+    def call(self) -> Callable[..., Reply]: ...
 
 
 def supports(client: _Client, feature: Feature, deadline_s: Duration | None = None) -> bool:

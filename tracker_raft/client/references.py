@@ -1,7 +1,8 @@
 """The forms in which a call takes a version: as text, as a record, or as a result.
 
-A name that is removed and published again starts at v1, so the ``NAME@vN`` of a record can come to
-mean other files. Each call that takes a record therefore compares the content ids.
+A restored cluster gives out again the numbers that came after its backup, so the ``NAME@vN`` of a
+record can come to mean other files. Each call that takes a record therefore compares the content
+ids. For a write, the trackers do that (:mod:`.calls.conditions`).
 
 Container tools write ``NAME:TAG`` for ``NAME@TAG``. A name may contain a colon, so that form only
 gets a hint (:func:`colon_hint`).
@@ -15,6 +16,7 @@ from typing import TYPE_CHECKING, Protocol, TypeAlias
 
 from tracker_raft.errors import BadArgument, BadRequest, NotFound
 from tracker_raft.protocol.commands import FileRecord, split_reference
+from tracker_raft.protocol.files import other_files
 
 if TYPE_CHECKING:
     from tracker_raft.client.transport.deadline import Deadline
@@ -66,14 +68,6 @@ def check_same(given: object, found: FileRecord | None, kind: type[NotFound] = N
         raise kind(other_files(record.versioned))
 
 
-def other_files(versioned: str) -> str:
-    """Return the message for a record whose number has other content by now."""
-    return (
-        f"{versioned} has other files than the record that was given, because the name was removed "
-        f"and published again; nothing was done. Look it up again"
-    )
-
-
 class Lookups(Protocol):
     """The part of a client that :func:`current_reference` uses."""
 
@@ -88,12 +82,12 @@ def current_reference(
     client: Lookups, given: Reference, deadline_s: Duration | None
 ) -> tuple[str, Duration | None]:
     """Return the reference as text after :func:`check_same`, and the rest of ``deadline_s``.
-    This is for operations that carry only the number of a version. Text costs no request."""
+    This is for calls that also work for a version that is gone. Text costs no request."""
     if not is_record(given):
         return reference_of(given), deadline_s
     deadline = client._deadline(deadline_s)
     found = None
-    with suppress(NotFound):  # the call that follows knows whether that is an error
+    with suppress(NotFound):
         found = client.lookup(reference_of(given), deadline_s=deadline.rest())
     check_same(given, found)
     return reference_of(given), deadline.rest()

@@ -51,7 +51,6 @@ from tracker_raft.client.references import (
     check_prefix,
     check_same,
     colon_hint,
-    current_reference,
     reference_of,
 )
 from tracker_raft.client.transport.call import Reply
@@ -254,6 +253,8 @@ class TrackerClient(SwarmCalls, OtherCalls):
         _signed = _push_signer = _Signer()
     _selecting: tuple[str, ...] = ()
     """The options that the commands in its errors get; see :func:`selecting`."""
+    _checks_conditions = False
+    """Whether the cluster has confirmed that it checks records and conditions in the write."""
 
     def __init__(
         self,
@@ -466,20 +467,23 @@ class TrackerClient(SwarmCalls, OtherCalls):
             yield from (one for one in page if pattern.matches(one.name)) if pattern else page
 
     def remove(
-        self, name: Reference, *, deadline_s: Duration | None = None
+        self, name: Reference, *, expected: int | None = None, deadline_s: Duration | None = None
     ) -> tuple[FileRecord, ...]:
         """Remove a name with all its versions, or remove one version.
 
         Args:
             name: ``NAME``, ``NAME@vN`` or a record.
+            expected: Remove only if this is the newest version of the name. None checks nothing.
             deadline_s: The time for the whole call with its retries, such as ``"30s"``. None uses
                 the default of the client.
 
         Returns:
-            The removed versions, oldest first.
+            All removed versions, oldest first. Below cluster version 12, the newest 256 of them.
 
         Raises:
             NotFound: The name or version does not exist.
+            Conflict: The newest version is not ``expected``.
+            Unsupported: There is ``expected``, and the cluster is below version 12.
             Contended: Other writers of the name were ahead until the deadline. Nothing changed, and
                 a repeat may succeed. It is also an ``Unavailable``, an ``Outdated`` and a
                 ``Conflict``, so catch it before ``Conflict``.
@@ -490,15 +494,9 @@ class TrackerClient(SwarmCalls, OtherCalls):
         Example:
             >>> removed = client.remove("models/a@v3")
         """
-        name, deadline_s = current_reference(self, name, deadline_s)
-        if isinstance(commands.split_reference(name)[1], str):
-            raise BadRequest(
-                f"{name!r} names a tag, and only a name or NAME@vN can be removed; nothing was "
-                f"removed. 'untag' removes a tag, and leaves its version"
-            )
-        operation = commands.Remove(name)
-        reply = self._write(operation, deadline_s)
-        return read_key(operation, reply, "removed", Files)
+        with LATE_IMPORT:
+            from tracker_raft.client.calls import removing  # most programs remove nothing
+        return removing.remove(self, name, expected, deadline_s)
 
     def watch(
         self,

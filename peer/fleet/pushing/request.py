@@ -164,6 +164,8 @@ class PushRequest:
     """Only the trial of :mod:`.repair` has this."""
     base_content: bytes | None = None
     """The content that the base must have, if the caller gave a record."""
+    name_content: bytes | None = None
+    """The content that the version ``name`` must have, if the caller gave a record."""
 
     def __post_init__(self) -> None:
         self._check_base()

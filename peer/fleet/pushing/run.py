@@ -222,7 +222,8 @@ class Push:
                 self._patiently(lambda: check_cluster(self._client))
             if request.meta:
                 self._patiently(lambda: self._client.require_meta(request.meta))
-            version = self._patiently(lambda: version_meant(self._client, request.name))
+            meant = request.name, request.name_content
+            version = self._patiently(lambda: version_meant(self._client, *meant))
             release = self._released = self._patiently(lambda: self._release(version))
             if request.wait:
                 self._patiently(lambda: rollouts.check_placed(self._client, request))

@@ -81,7 +81,7 @@ class Unstaged:
     def _keep(self, apart: str) -> VersionCopies:
         request = self._request
         return self._client.keep(
-            self.what,
+            self._record or self.what,
             request.copies or self._copies,
             OMITTED if request.on is None else request.on,
             apart=apart,
@@ -106,10 +106,7 @@ class Unstaged:
                     f"v{version} meanwhile and stays there. To move it back, use 'p2p-cluster tag'"
                 )
         warnings = [client.tag_warning(record.name, tag, record.version) for tag in now]
-        before = {
-            tag: client.tag(record.name, tag, record.version, expected=version).before
-            for tag, version in now.items()
-        }
+        before = {tag: client.tag(record, tag, expected=at).before for tag, at in now.items()}
         return record, before, next(filter(None, warnings), "")
 
     def finish(self) -> None:

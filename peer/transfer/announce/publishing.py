@@ -14,20 +14,27 @@ from typing import Any, Self
 
 from peer.content.manifest import Kind, Manifest, content_id, piece_bytes_for
 from peer.files.scan import Scanned, scan
-from peer.files.shared_files import SharedFiles
-from peer.trackers import Trackers
+from peer.files.shared_files import Content, SharedFiles
+from peer.trackers import Trackers, native
 from peer.transfer.announce.service import SharingService, Withdrawn
 from peer.transfer.protocol.replies import checked_record
+from tracker_raft.client.calls.conditions import require_conditions
+from tracker_raft.client.calls.publishing import publish_if
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest, Conflict, NotFound, P2PError
 from tracker_raft.protocol.commands import (
+    VERSION_MAX,
     ContentId,
     FileRecord,
     NewFile,
+    Publish,
+    check_int,
     check_new_name,
     check_tag,
+    other_files,
     split_reference,
 )
+from tracker_raft.protocol.meta import given_meta, meta_text
 from tracker_raft.support import deprecated
 from tracker_raft.support.awaiting import AsyncClosing
 from tracker_raft.support.structs import dataclass
@@ -141,9 +148,17 @@ def shared_by(
     return Shared(record, path, address, release, holds, left_out=tuple(sorted(left_out)))
 
 
-def version_meant(trackers: Trackers, name: str) -> FileRecord | None:
+def check_expect(trackers: Trackers, name: str, expect: int) -> None:
+    """Refuse a share's condition that is invalid, or that the trackers cannot check."""
+    check_int("expect", expect, 0, VERSION_MAX)
+    if "@" in name:
+        raise BadRequest(f"with --expect, share the bare name {name.partition('@')[0]!r}")
+    require_conditions(native(trackers))
+
+
+def version_meant(trackers: Trackers, name: str, content: bytes | None = None) -> FileRecord | None:
     """Look up the version that ``name@vN`` or ``name@tag`` refers to. Return None for a bare name,
-    which may be new.
+    which may be new. ``content`` is that of the record, if the caller gave one.
 
     Raises :class:`BadRequest` and what the trackers raise.
     """
@@ -152,7 +167,7 @@ def version_meant(trackers: Trackers, name: str) -> FileRecord | None:
         return None
     split_reference(name)
     try:
-        return checked_record(trackers.lookup(name), name)
+        found = checked_record(trackers.lookup(name), name)
     except NotFound as error:
         error.message += (
             f"; nothing was shared. The '@' in {name!r} selects a version or tag that must exist. "
@@ -160,6 +175,9 @@ def version_meant(trackers: Trackers, name: str) -> FileRecord | None:
         )
         error.args = (error.message,)
         raise
+    if content not in (None, found.content):
+        raise NotFound(other_files(name))
+    return found
 
 
 def check_holds(version: FileRecord, scanned: Scanned) -> None:
@@ -185,13 +203,14 @@ def publish_one(
     holder: Hashable = None,
     tag: str | None = None,
     meta: Mapping[str, Any] | None = None,
+    expect: int | None = None,
 ) -> FileRecord:
     """Serve and publish one content. After an error it is neither served nor published, unless the
     outcome is unknown or only the tag has failed.
 
     ``version`` is an existing version that the content must match, or :class:`Conflict` is raised.
     ``holder`` is passed to :meth:`SharingService.serve`. ``tag`` moves to the version. ``meta`` is
-    the metadata of a new version.
+    the metadata of a new version. ``expect`` is the condition of :meth:`Peer.share`.
     """
     if tag is not None:
         check_tag(tag)
@@ -205,6 +224,9 @@ def publish_one(
     content = serving.serve(scanned, on_withdrawn, holder=holder)
     described: dict[str, Any] = {} if meta is None else {"meta": meta}
     try:
+        if expect is not None:
+            operation = publishing(name, content, meta_text(given_meta(meta)), replace=True)
+            return publish_if(trackers, operation, expect, tag).file
         if version is None:
             version = trackers.publish(
                 name,
@@ -223,9 +245,16 @@ def publish_one(
     return version
 
 
+def publishing(name: str, content: Content, meta: str, *, replace: bool) -> Publish:
+    """Return the write that publishes ``content``, with the metadata in the text ``meta``."""
+    manifest = content.manifest
+    sizes = manifest.size, len(content.encoded), manifest.piece_bytes
+    return Publish(name, content.id, *sizes, replace=replace, meta=meta)
+
+
 def move_tag(trackers: Trackers, version: FileRecord, tag: str) -> None:
     try:
-        trackers.tag(version.name, tag, version.version)
+        trackers.tag(version, tag)
     except P2PError as error:
         error.message += f"; {version.versioned} is published, but this call does not serve it"
         error.args = (error.message,)

@@ -13,10 +13,10 @@ from contextlib import suppress
 from typing import Final, Self
 
 from peer.files.shared_files import Content
-from peer.transfer.announce.publishing import move_tag
+from peer.transfer.announce.publishing import move_tag, publishing
 from peer.transfer.watching.records import Recorder
 from tracker_raft.client import TrackerClient
-from tracker_raft.client.calls.publishing import publish_after, with_other_mark
+from tracker_raft.client.calls.publishing import publish_after, publish_if, with_other_mark
 from tracker_raft.client.features import META_FEATURE, supports
 from tracker_raft.errors import Busy, Conflict, NotFound, Unavailable, Unsupported
 from tracker_raft.protocol import commands
@@ -80,12 +80,6 @@ def _running_push(client: TrackerClient, name: str) -> str:
     return ""
 
 
-def _publishing(name: str, content: Content, meta: str, *, replace: bool) -> commands.Publish:
-    manifest = content.manifest
-    sizes = manifest.size, len(content.encoded), manifest.piece_bytes
-    return commands.Publish(name, content.id, *sizes, replace=replace, meta=meta)
-
-
 class OwnName:
     """The name of a watched share. ``record`` is the version that it has published last."""
 
@@ -115,6 +109,7 @@ class OwnName:
         replace: bool,
         tag: str | None,
         meta: Mapping[str, str],
+        expect: int | None = None,
     ) -> Self:
         """Publish the first version of a share. Without ``replace``, it follows other files only if
         an earlier run of the same share has published them. Raises as ``Peer.share``."""
@@ -126,15 +121,18 @@ class OwnName:
         if recorder.begin(newest) and newest is not None and not replace:
             require_free(client, name)  # hashing may have taken long
             after = newest.version
-        operation = _publishing(name, content, text, replace=replace or bool(after))
+        operation = publishing(name, content, text, replace=replace or bool(after))
         if newest is not None and (marked := with_other_mark(client, operation, newest)):
             operation, after = marked, newest.version
         elif newest and newest.is_live and newest.content == content.id and [*meta] == [LIVE_KEY]:
             # As for other shares, no metadata of the user's matches any.
-            operation = _publishing(name, content, meta_text(newest.meta), replace=False)
+            operation = publishing(name, content, meta_text(newest.meta), replace=False)
         recorder.sending(content.manifest)
         try:
-            record = publish_after(client, operation, after).file
+            if expect is None:
+                record = publish_after(client, operation, after).file
+            else:
+                record = publish_if(client, operation, expect, tag).file
         except Conflict as error:
             if not isinstance(error, Unavailable):
                 recorder.refused()
@@ -148,7 +146,7 @@ class OwnName:
                     error.args = (error.message,)
             raise
         recorder.published(record)
-        if tag is not None:
+        if tag is not None and expect is None:
             move_tag(client, record, tag)
         return cls(client, record, recorder, tag, text)
 
@@ -181,10 +179,10 @@ class OwnName:
                 raise Busy(f"{why}, and that goes first")
             self._sent.add(content.id)
             self._recorder.sending(content.manifest)
-            operation = _publishing(name, content, self._meta, replace=True)
+            operation = publishing(name, content, self._meta, replace=True)
             self._published(publish_after(self._client, operation, self.record.version).file)
         if self._tag is not None and self._tagged != self.record.version:
-            self._client.tag(name, self._tag, self.record.version)
+            self._client.tag(self.record, self._tag)
             self._tagged = self.record.version
 
     def _published(self, record: FileRecord) -> None:

@@ -91,6 +91,7 @@ class Start(NamedTuple):
     allow_empty: bool = False
     rehash: bool = False
     progress: scan.HashProgress | None = None
+    expect: int | None = None
 
 
 class _Watched(Shared):
@@ -164,6 +165,7 @@ class Watcher:
                 replace=start.replace,
                 tag=self._tag,
                 meta=self._meta,
+                expect=start.expect,
             )
             ends = (lambda _: self.close()), (lambda _: self.is_running)
             left_out = tuple(sorted(self._tree.found.protected))

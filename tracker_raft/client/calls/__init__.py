@@ -1,7 +1,8 @@
 """Offers the operations as methods of the client, with one module for each subject.
 
 * Names: :mod:`.publishing` publishes files, :mod:`.retention` handles versions and tags, and
-  :mod:`.watch` follows their changes.
+  :mod:`.watch` follows their changes. :mod:`.removing` removes them, and :mod:`.conditions`
+  prepares the writes that take a record or a condition.
 * Peers: :mod:`.swarm` announces and lists them, and :mod:`.invitations` reaches a peer behind a
   router.
 * Rights: :mod:`.access` and :mod:`.users` admit and revoke keys and people. :mod:`.namespaces` and

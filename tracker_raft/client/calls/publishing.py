@@ -5,8 +5,9 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from typing import Any
+from typing import TYPE_CHECKING, Any, cast
 
+from tracker_raft.client.calls.conditions import conditionally
 from tracker_raft.client.decoding import read_reply
 from tracker_raft.client.features import META_FEATURE, supports
 from tracker_raft.client.results import Published
@@ -34,6 +35,9 @@ from tracker_raft.support.arguments import (
     Size,
     in_bytes,
 )
+
+if TYPE_CHECKING:
+    from tracker_raft.client.tracker_client import TrackerClient
 
 
 class PublishingCalls:
@@ -69,6 +73,7 @@ class PublishingCalls:
         manifest_bytes: Size,
         piece_bytes: Size,
         replace: bool = False,
+        expected: int | None = None,
         meta: Meta | None = None,
         deadline_s: Duration | None = None,
         owner: str = "",
@@ -87,6 +92,9 @@ class PublishingCalls:
             piece_bytes: The size of a piece.
             replace: Publish a new version if the name has another content id, or other metadata
                 than ``meta``. The retention policy may then drop an old version.
+            expected: Publish only if this is the newest version of the name. 0 requires a name
+                without versions, and None checks nothing. It implies ``replace``, and a repeat
+                after the call has made a version raises :class:`Conflict`.
             meta: The metadata of the version, such as ``{"step": 120}``. Each value is stored as
                 text. The limit is 32 keys and 1,024 bytes.
             deadline_s: The time for the whole call with its retries, such as ``"30s"``. None uses
@@ -99,12 +107,14 @@ class PublishingCalls:
 
         Raises:
             Conflict: The name has another content id or other metadata, and ``replace`` is not set.
+                Or the name is not at ``expected``.
             Outdated: Another writer changed the name after this client had signed the change. The
                 client signs again by itself, so you get this ``Conflict`` only as ``Contended``.
             Contended: Other writers of the name were ahead until the deadline. Nothing changed, and
                 a repeat may succeed. It is also an ``Unavailable``, an ``Outdated`` and a
                 ``Conflict``, so catch it before ``Conflict``.
-            Unsupported: There is metadata, and the cluster is below version 7.
+            Unsupported: There is metadata, and the cluster is below version 7. Or there is
+                ``expected``, and it is below version 12.
             LimitReached: The tracker is full.
             BadRequest: An argument is invalid.
             Unavailable: No tracker answered, or the cluster has no leader.
@@ -123,6 +133,8 @@ class PublishingCalls:
         operation = commands.Publish(name, *fields, meta=text)
         if text:
             deadline_s = self._rest_after_check(meta, deadline_s)
+        if expected is not None:
+            return publish_if(cast("TrackerClient", self), operation, expected, None, deadline_s)
         try:
             published = self._publish(operation, deadline_s)
         except Conflict as error:
@@ -210,6 +222,28 @@ def with_other_mark(
     return dataclasses.replace(
         operation, meta=meta, replace=True, clear_meta=True, expected_newest=newest.version
     )
+
+
+def publish_if(
+    client: TrackerClient,
+    plain: commands.Publish,
+    expected: int,
+    tag: str | None,
+    deadline_s: Duration | None = None,
+) -> Published:
+    """Replace the files of a name and move ``tag`` to them, in one step. Raise :class:`Conflict`
+    instead unless the tag, or else the name, is at the version ``expected``."""
+    terms = {"replace": True, "expected": expected, "tag": tag or ""}
+    operation = commands.PublishIf.from_wire(plain.to_wire() | terms)
+    deadline = client._deadline(deadline_s)
+    with conditionally(client, deadline.rest()):
+        published = client._publish(operation, deadline.rest())
+        if again := with_other_mark(client, operation, published.file):
+            published = client._publish(again, deadline.rest())
+    if tag is None or published.created:
+        return published
+    tagged = client.tag(published.file, tag, expected=expected, deadline_s=deadline.rest())
+    return dataclasses.replace(published, file=tagged.file)
 
 
 def publish_after(client: PublishingCalls, operation: commands.Publish, newest: int) -> Published:

@@ -6,8 +6,9 @@ from collections.abc import Callable
 from dataclasses import replace
 
 from tracker_raft.client.calls.arguments import LevelOrWord, milliseconds
+from tracker_raft.client.calls.conditions import target_of
 from tracker_raft.client.decoding import Files, read_key, read_reply
-from tracker_raft.client.references import Reference, check_same, current_reference, name_of
+from tracker_raft.client.references import Reference, check_same, name_of
 from tracker_raft.client.results import RetentionPolicy, Tagged
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Deadline
@@ -35,6 +36,7 @@ class RetentionCalls:
     lookup: Callable[..., FileRecord]
     _deadline: Callable[[Duration | None], Deadline]
     _write: Callable[..., Reply]
+    _checks_conditions: bool
 
     def versions(
         self,
@@ -122,7 +124,7 @@ class RetentionCalls:
         Example:
             >>> tagged = client.tag("models/a@v3", "stable", expected=2)
         """
-        name, deadline_s = current_reference(self, name, deadline_s)
+        name, content, deadline_s = target_of(self, name, deadline_s)
         bare, which = split_reference(name)
         if which is None and version is None:
             raise BadArgument(f"{name!r} names no version; pass '{name}@vN' or a record")
@@ -130,7 +132,8 @@ class RetentionCalls:
             raise BadArgument(f"{name!r} and version={version} both name a version; omit one")
         if isinstance(which, str):
             which = self.lookup(name, deadline_s=deadline_s).version
-        return self._tag(commands.Tag(bare, tag, which or version or 0, expected), deadline_s)
+        move = commands.Tag(bare, tag, which or version or 0, expected, expected_content=content)
+        return self._tag(move, deadline_s)
 
     def _tag(self, operation: commands.Tag, deadline_s: Duration | None) -> Tagged:
         with explaining_older_trackers(operation):
@@ -159,7 +162,7 @@ class RetentionCalls:
             The :class:`FileRecord` of the version that had the tag.
 
         Raises:
-            NotFound: The tag does not exist.
+            NotFound: The tag, or the version of the record, does not exist.
             Conflict: The tag is not at ``expected``.
             BadRequest: An argument is invalid.
             Unavailable: No tracker answered, or the cluster has no leader.
@@ -168,7 +171,7 @@ class RetentionCalls:
         Example:
             >>> record = client.untag("models/a@canary")
         """
-        name, deadline_s = current_reference(self, name, deadline_s)
+        name, content, deadline_s = target_of(self, name, deadline_s)
         bare, which = split_reference(name)
         if isinstance(which, str):
             if tag not in (None, which):
@@ -180,7 +183,7 @@ class RetentionCalls:
             expected = which
         if tag is None:
             raise BadArgument(f"{name!r} names no tag; pass '{bare}@TAG'")
-        operation = commands.Untag(bare, tag, expected)
+        operation = commands.Untag(bare, tag, expected, content)
         reply = self.call(operation, deadline_s=deadline_s)
         return read_key(operation, reply, "file", FileRecord)
 

@@ -1,8 +1,8 @@
 """Signs what a client publishes, tags and removes, if it has a certificate.
 
 A signature is for one version of a name, and newer than the last one. The first is for version 1.
-For a name that exists, the trackers tell what comes next. If somebody else was faster, they refuse
-the signature, and the client signs again (``contention.py``).
+For a name that exists or was removed, the trackers tell what comes next. If somebody else was
+faster, they refuse the signature, and the client signs again (``contention.py``).
 """
 
 from __future__ import annotations
@@ -27,6 +27,7 @@ from tracker_raft.protocol.commands import (
     Operation,
     Publish,
     PublisherList,
+    PublishIf,
     PublishMany,
     Remove,
     Tag,
@@ -107,6 +108,10 @@ class SignedWrites:
                 if is_stale or known is None:
                     (known,) = self._next_of((name,), deadline)
                 signature = self._sign_version(self._new(*known), operation, operation.meta)
+                if isinstance(operation, PublishIf) and operation.tag:
+                    move = Tag(name, operation.tag, known.version, operation.expected)
+                    pointer = self._signed_tag(move, deadline, is_stale).pointer
+                    return replace(operation, signature=signature, pointer=pointer)
                 return replace(operation, signature=signature)
             case PublishMany(names):
                 if is_stale or operation.replaces:

@@ -9,6 +9,7 @@ from functools import partial
 from typing import Any
 
 from tracker_raft.client.calls.arguments import OMITTED, narrowing
+from tracker_raft.client.calls.conditions import target_of
 from tracker_raft.client.calls.pages import check_advance, pages
 from tracker_raft.client.decoding import decode_key, read_key, read_reply, sent_as
 from tracker_raft.client.features import Feature
@@ -16,7 +17,6 @@ from tracker_raft.client.references import (
     Reference,
     check_prefix,
     check_same,
-    current_reference,
     reference_of,
 )
 from tracker_raft.client.transport.call import Reply
@@ -153,6 +153,7 @@ class CopyCalls:
     call: Callable[..., Reply]
     lookup: Callable[..., FileRecord]
     _deadline: Callable[[Duration | None], Deadline]
+    _checks_conditions: bool
     agents: Callable[..., Iterator[AgentRecord]]
 
     def keep(
@@ -198,9 +199,10 @@ class CopyCalls:
         Example:
             >>> kept = client.keep("models/a@v3", 3, on={"zone": "a"})
         """
-        name, deadline_s = current_reference(self, name, deadline_s)
+        name, content, deadline_s = target_of(self, name, deadline_s)
         selector = ordered_selector(narrowing("on", on, "for any agents"))
-        operation = commands.KeepVersion(name, copies, selector, apart, or_fewer, check, inherited)
+        terms = copies, selector, apart, or_fewer, check, inherited
+        operation = commands.KeepVersion(name, *terms, expected_content=content)
         return read_reply(operation, self.call(operation, deadline_s=deadline_s), VersionCopies)
 
     def copies(self, name: Reference, *, deadline_s: Duration | None = None) -> VersionCopies:

@@ -9,11 +9,12 @@ from functools import partial
 from typing import Any
 
 from tracker_raft.client.calls.arguments import OMITTED, milliseconds, narrowing
+from tracker_raft.client.calls.conditions import target_of
 from tracker_raft.client.calls.pages import pages
 from tracker_raft.client.calls.swarm import learn_tickets
 from tracker_raft.client.decoding import decode, decode_key, read_reply
 from tracker_raft.client.features import META_FEATURE, Feature, is_too_old, supports
-from tracker_raft.client.references import Reference, current_reference, reference_of
+from tracker_raft.client.references import Reference, current_reference
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Clock, Deadline
 from tracker_raft.client.transport.requester import Requester
@@ -92,6 +93,7 @@ class PlacementCalls:
     _requester: Requester
     _clock: Clock
     _deadline: Callable[[Duration | None], Deadline]
+    _checks_conditions: bool
     tickets: Tickets | None = None
     _assigned = KnownRows()
     """The rows of the last reply to ``assignments``, which the trackers need not send again."""
@@ -148,7 +150,7 @@ class PlacementCalls:
         Example:
             >>> placed = client.place("models/a@stable", on={"gpu": "h200"}, ttl_s="7d")
         """
-        given, deadline_s = current_reference(self, name, deadline_s)
+        given, content, deadline_s = target_of(self, name, deadline_s)
         name = placed_name(given)
         if at_once is not None and is_image(name):
             raise BadRequest(f"hosts do not switch to an image; place {given} without at_once")
@@ -164,7 +166,7 @@ class PlacementCalls:
         selector = ordered_selector(narrowing("on", on, "for all agents"))
         pace = (0, 0) if at_once is None else parse_at_once(at_once)
         make = commands.Preheat if fetch_only else commands.AddPlacement
-        operation = make(name, selector, copies or 0, ttl_ms, ahead, *pace, soak_ms=soak_ms)
+        operation = make(name, selector, copies or 0, ttl_ms, ahead, *pace, soak_ms, content)
         if soak_ms is not None and not supports(self, SOAKS_FEATURE, deadline_s):
             raise soaks_too_early()
         if operation.is_paced:
@@ -226,7 +228,7 @@ class PlacementCalls:
                 the default of the client.
 
         Raises:
-            NotFound: No such placement exists.
+            NotFound: No such placement exists, or the number of the record has other files.
             BadRequest: An argument is invalid.
             Unavailable: No tracker answered, or the cluster has no leader.
             OutcomeUnknown: The reply was lost, so the change may have happened.
@@ -234,7 +236,7 @@ class PlacementCalls:
         Example:
             >>> client.unplace("models/a@stable", on={"gpu": "h200"})
         """
-        given = reference_of(name)
+        given, content, deadline_s = target_of(self, name, deadline_s, may_be_gone=True)
         name = placed_name(given)
         if on == "" and on is not OMITTED:
             placed = self.placements(name.partition("@")[0], deadline_s=deadline_s)
@@ -242,7 +244,7 @@ class PlacementCalls:
                 on = OMITTED
         selector = ordered_selector(narrowing("on", on, f"to end all placements of {name!r}"))
         try:
-            self.call(commands.EndPlacement(name, selector), deadline_s=deadline_s)
+            self.call(commands.EndPlacement(name, selector, content), deadline_s=deadline_s)
         except NotFound as error:
             raise _with_url(error, name) from None
         left = self.placements(name, deadline_s=deadline_s)

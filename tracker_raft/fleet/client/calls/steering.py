@@ -7,9 +7,10 @@ from contextlib import contextmanager
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
+from tracker_raft.client.calls.conditions import target_of
 from tracker_raft.client.decoding import read_key
 from tracker_raft.client.features import if_supported
-from tracker_raft.client.references import Reference, current_reference
+from tracker_raft.client.references import Reference, reference_of
 from tracker_raft.client.results import PeerPage, Published, Tagged
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Deadline
@@ -46,6 +47,7 @@ class SteeringCalls:
 
     call: Callable[..., Reply]
     _deadline: Callable[[Duration | None], Deadline]
+    _checks_conditions: bool
     copies: Callable[..., VersionCopies]
     keep: Callable[..., VersionCopies]
     lookup: Callable[..., FileRecord]
@@ -83,9 +85,9 @@ class SteeringCalls:
         Example:
             >>> agents = client.skip_host("models/a@stable", "gpu3")
         """
-        name, deadline_s = current_reference(self, name, deadline_s)
+        name, content, deadline_s = target_of(self, name, deadline_s)
         name = placed_name(name)
-        operation = commands.SkipHost(name, host)
+        operation = commands.SkipHost(name, host, content)
         with if_supported():
             reply = self.call(operation, deadline_s=deadline_s)
             return read_key(operation, reply, "skipped", int)
@@ -134,8 +136,7 @@ class SteeringCalls:
         """
         with LATE_IMPORT:
             from tracker_raft.fleet.client import undo  # few programs undo a rollout
-        name, deadline_s = current_reference(self, name, deadline_s)
-        name = placed_name(name)
+        name = placed_name(reference_of(name))
         undo.check_movable(name)
         if version is not None:
             check_int("version", version, 1, VERSION_MAX)

@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from functools import partial
 
+from tracker_raft.client.calls.conditions import target_of
 from tracker_raft.client.calls.pages import pages
 from tracker_raft.client.decoding import read_key
 from tracker_raft.client.features import if_supported
-from tracker_raft.client.references import Reference, current_reference
+from tracker_raft.client.references import Reference
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.fleet.client.results import Switches, Turn, turn_of
@@ -30,6 +31,7 @@ class TurnCalls:
     call: Callable[..., Reply]
     lookup: Callable[..., FileRecord]
     _deadline: Callable[[Duration | None], Deadline]
+    _checks_conditions: bool
 
     def report_turn(
         self,
@@ -114,9 +116,9 @@ class TurnCalls:
         Example:
             >>> hosts = client.retry_rollout("models/a@stable")
         """
-        name, deadline_s = current_reference(self, name, deadline_s)
+        name, content, deadline_s = target_of(self, name, deadline_s)
         name = placed_name(name)
-        operation = commands.RetryRollout(name)
+        operation = commands.RetryRollout(name, content)
         with if_supported():
             reply = self.call(operation, deadline_s=deadline_s)
             return read_key(operation, reply, "cleared", int)
