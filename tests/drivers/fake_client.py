@@ -124,7 +124,7 @@ class FakeClient:
                 raise NotFound(f"no file {name!r}")
             return tuple(self.records[name])
 
-    def remove(self, name: str) -> tuple[FileRecord, ...]:
+    def remove(self, name: str, *, expected: None = None) -> tuple[FileRecord, ...]:
         self._here()
         with self._lock:
             if name not in self.records:

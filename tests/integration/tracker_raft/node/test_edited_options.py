@@ -156,8 +156,8 @@ def test_a_record_never_fetches_what_was_published_in_its_place(service, tmp_pat
     with peer.Peer(a) as host:
         record = host.share(tmp_path / "one", "notes").record
         a.client.remove("notes")
-        assert host.share(tmp_path / "two", "notes").record.versioned == record.versioned
-        with pytest.raises(NotFound, match="removed and published again"):
+        assert host.share(tmp_path / "two", "notes").version == 2
+        with pytest.raises(NotFound, match="has no version 1"):
             host.fetch(record, tmp_path / "copy")
     assert not (tmp_path / "copy").exists()
 

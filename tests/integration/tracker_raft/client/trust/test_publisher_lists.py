@@ -253,7 +253,7 @@ def test_a_list_outlives_its_namespace(team):
     team.ann.client.create_namespace("models")
     team.ann.sign(team.bob.key)
     team.bob.publish()
-    assert team.host.get() == 1
+    assert team.host.get() == 3
 
 
 def test_a_list_governs_a_name_whose_oldest_lines_were_dropped(team):

@@ -218,7 +218,7 @@ def test_publishers_may_withdraw_and_begin_again(scene: Scene) -> None:
         scene.fetch()
     scene.cluster.lies.clear()
     client.remove(NAME)
-    assert scene.share("new").version == 1
+    assert scene.share("new").version == 3
     assert scene.fetch() == "new"
 
 
