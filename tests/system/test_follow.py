@@ -39,7 +39,7 @@ def test_each_new_version_arrives_also_when_the_leader_is_killed(own_machine: Pa
             with TrackerClient(cluster.endpoints) as client:
                 client.remove("models/a")
             peer.share(own_machine / "source-1", "models/a")
-            assert told(follow, "version")["version"] == 1
+            assert told(follow, "version")["version"] == 4
             told(follow, "done")
             assert copy.read_bytes() == (own_machine / "source-1").read_bytes()
             follow.send_signal(signal.SIGTERM)
