@@ -92,6 +92,8 @@ class Observations(AsJson):
             process.
         releases: The outcomes of the checks of releases, by the key of their promise in
             :data:`RELEASE_PROMISES`. A run without agents has none.
+        continues_numbers: Whether the cluster continued the numbers of removed names from the start
+            of the run on, as it does from cluster version 12.
     """
 
     answers: list[Answer] = field(default_factory=list)
@@ -103,6 +105,7 @@ class Observations(AsJson):
     transfers: list[Transfer] = field(default_factory=list)
     problems: list[str] = field(default_factory=list)
     releases: dict[str, list[Transfer]] = field(default_factory=dict)
+    continues_numbers: bool = False
 
     @property
     def writes(self) -> list[PlacedWrite]:
@@ -141,6 +144,7 @@ class Observations(AsJson):
             [Transfer(*one) for one in value["transfers"]],
             value["problems"],
             {key: [Transfer(*one) for one in rows] for key, rows in releases.items()},
+            value.get("continues_numbers", False),
         )
 
 
@@ -288,7 +292,8 @@ def _linearizable(history: History, evidence: Observations) -> Finding:
 def _replayed(evidence: Observations) -> Finding:
     answers = evidence.answers
     kinds = Counter(one.operation for one in answers)
-    wrong = [f"{one}; expected {other}" for one, other in unexplained(answers, evidence.watched)]
+    odd = unexplained(answers, evidence.watched, continues_numbers=evidence.continues_numbers)
+    wrong = [f"{one}; expected {other}" for one, other in odd]
     wrong += [f"{later}, asked for after {first}" for first, later in too_early(answers)]
     return Finding(
         "Every answer is that of one tracker without faults, at the log position that it "

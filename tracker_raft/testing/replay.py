@@ -45,7 +45,7 @@ from tracker_raft.protocol.commands import (
     Versions,
 )
 from tracker_raft.protocol.entries import pack_entry, pack_operation
-from tracker_raft.versions import NEWEST, RAISE_VERSION
+from tracker_raft.versions import NEWEST, RAISE_VERSION, Features
 
 READS: Final = frozenset({List.op, Lookup.op, Versions.op, Peers.op})
 CHANGES: Final = frozenset({Publish.op, PublishMany.op, Remove.op, Tag.op, Untag.op})
@@ -157,13 +157,14 @@ def too_early(answers: Iterable[Answer]) -> Iterator[tuple[Answer, Answer]]:
 
 
 def unexplained(
-    answers: Sequence[Answer], changes: Iterable[PlacedWrite]
+    answers: Sequence[Answer], changes: Iterable[PlacedWrite], *, continues_numbers: bool = False
 ) -> Iterator[tuple[Answer, str]]:
     """Replay the operations on a single state machine. Yield each answer that differs, with the
     expected one.
 
     ``changes`` has all changes that happened. A change without an answer belongs to a write whose
-    answer was lost.
+    answer was lost. Unless the cluster ``continues_numbers`` of removed names from the start, its
+    version may have risen to that at any one moment.
     """
     answered = {one.place for one in answers if one.operation not in READS}
     lost = [
@@ -171,11 +172,28 @@ def unexplained(
         for one in changes
         if one.place not in answered
     ]
+    ordered = sorted([*answers, *lost], key=lambda one: one.order)
+    rises_at = 0 if continues_numbers else _after_forgotten_removals(ordered)
     single = _Single()
-    for answer in sorted([*answers, *lost], key=lambda one: one.order):
+    single.raise_to(Features.continued_numbers.since - 1)
+    for at, answer in enumerate(ordered):
+        if at == rises_at:
+            single.raise_to(NEWEST)
         value, version = single.answer(answer)
         if answer.returned and (value, version) != (answer.value, answer.version):
             yield answer, str(answer._replace(value=value, version=version))
+
+
+def _after_forgotten_removals(ordered: Sequence[Answer]) -> int:
+    """Return the index behind the last removal after which a name has begun again at version 1."""
+    removed: dict[str, int] = {}
+    last = 0
+    for behind, one in enumerate(ordered, 1):
+        if one.operation == Remove.op and one.version:
+            removed[one.name] = behind
+        elif one.operation in (Publish.op, PublishMany.op) and one.version == 1:
+            last = max(last, removed.pop(one.name, 0))
+    return last
 
 
 def _operation_of(change: PlacedWrite) -> str:
@@ -191,8 +209,10 @@ class _Single:
         self._machine = TrackerMachine()
         self._number = 0
         self._session = 0
-        self._write({"op": RAISE_VERSION, "version": NEWEST})
         self._session = self._write(OpenSession().to_wire())["session"]
+
+    def raise_to(self, version: int) -> None:
+        self._write({"op": RAISE_VERSION, "version": version})
 
     def answer(self, asked: Answer) -> tuple[str | None, int]:
         """Repeat the operation of ``asked``, and return the value and version that the state

@@ -9,6 +9,7 @@ from types import TracebackType
 from typing import Any, Self
 
 from tracker_raft.client import Reply, TrackerClient
+from tracker_raft.client.features import CONDITIONS_FEATURE, supports
 from tracker_raft.cluster import Cluster
 from tracker_raft.errors import P2PError, Unsupported
 from tracker_raft.protocol.changes import (
@@ -129,6 +130,7 @@ class Workload:
         self._watcher = threading.Thread(target=self._guarded, args=(self._watch,), name="watcher")
         self._client = TrackerClient(self._endpoints)
         self._changes = self._client.watch(self._prefix, deadline_s=2 * DEADLINE_S)
+        self._record.seen.continues_numbers = supports(self._client, CONDITIONS_FEATURE)
         own = self._client.identity
         self._peer_suffix = "" if own is None else own.principal.peer_suffix
         self._reminder = until_entered("Workload")

@@ -100,3 +100,23 @@ def test_a_place_before_that_of_an_earlier_answer_is_found() -> None:
     assert list(too_early([first, second, stale])) == [(second, stale)]
     overlapping = read._replace(called=2.5, returned=4)
     assert list(too_early([first, second, overlapping])) == []
+
+
+@pytest.mark.parametrize(
+    ("numbers", "continues", "is_explained"),
+    [
+        ((1, 2, 3), True, True),
+        ((1, 1, 2), True, False),
+        ((1, 1, 2), False, True),
+        ((1, 2, 1), False, False),
+    ],
+)
+def test_numbers_begin_again_only_before_the_cluster_version_rises(
+    numbers: tuple[int, ...], continues: bool, is_explained: bool
+) -> None:
+    given = [
+        Answer(0, 1, (index, position), operation, "x", A, number)
+        for index, number in enumerate(numbers, 1)
+        for position, operation in enumerate(("publish", "remove"))
+    ]
+    assert ([*unexplained(given, [], continues_numbers=continues)] == []) == is_explained
