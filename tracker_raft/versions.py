@@ -208,6 +208,8 @@ class Features:
     conditions = Feature(12)
     """A write can require a version's content, and a publish or a removal the version that a name
     is at. A removal can report any number of versions."""
+    foundings = Feature(12)
+    """The state has the id of the cluster's founding (:mod:`tracker_raft.protocol.founding`)."""
 
 
 # The same numbers, for code that has only a number: requests, clients and messages.

@@ -163,8 +163,8 @@ class Fetcher:
                 raise missing from None
         if request.expected not in (None, found.content):
             raise NoSuchVersion(
-                f"{request.name} has other files than the record that was given, because the name "
-                f"was removed and published again; nothing was fetched. Look it up again"
+                f"{request.name} has other files than the record that was given, because its "
+                f"number was used again, as after a restore; nothing was fetched. Look it up again"
             )
         offline = request.offline or found.age_s is not None
         request = replace(request, name=found.asked, offline=offline, is_local=found.is_local)

@@ -585,6 +585,8 @@ class TrackerClient(SwarmCalls, OtherCalls):
             reply = self.call(operation, deadline_s=deadline_s)
         else:
             reply = self._requester.ask(address_of(tracker), operation, self._deadline(deadline_s))
+            if self._renewal is not None and reply.body.get("leader"):  # a renewal needs one
+                self._renewal.after_call()
         return cast(TrackerStatus, reply.body)
 
     def stats(self, *, deadline_s: Duration | None = None) -> dict[str, Any]:

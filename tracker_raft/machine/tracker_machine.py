@@ -62,11 +62,11 @@ from tracker_raft.protocol.commands import (
 )
 from tracker_raft.protocol.costs import NAMES_MAX, SMALL
 from tracker_raft.protocol.entries import LoggedOperation, unpack_entry
-from tracker_raft.protocol.founding import SINCE, Founding
+from tracker_raft.protocol.founding import Founding
 from tracker_raft.protocol.operation import Kind, names_written
 from tracker_raft.protocol.operation_list import COSTS, RENEW_MANY
 from tracker_raft.protocol.quotas import UNLIMITED
-from tracker_raft.versions import NEWEST, OLDEST, RAISE_VERSION
+from tracker_raft.versions import NEWEST, OLDEST, RAISE_VERSION, Features
 
 _LIMITS: Final = MachineLimits()
 _READ: Final = Kind.READ
@@ -260,7 +260,7 @@ class TrackerMachine:
             return self._sessions.open(self.time_ms, secret_hash, by, self._admit)
         if op == RAISE_VERSION:
             asked = check_int("version", body.get("version"), OLDEST, NEWEST)
-            if asked >= SINCE and "founding" in body:
+            if Features(asked).foundings and "founding" in body:
                 proposed = check_int("founding", body["founding"], 1, INTEGER_MAX)
                 self.settings.note_founding(Founding(proposed, is_late=self.version > OLDEST))
             raise_version(self._tables, asked, self.time_ms)

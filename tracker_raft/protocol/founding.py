@@ -16,7 +16,6 @@ from typing import Final, NamedTuple
 FEATURE: Final = "founding"
 """The feature by which a client's hello says that it wants to learn the founding. It is also the
 key under which each side states one."""
-SINCE: Final = 12
 
 
 class Founding(NamedTuple):

@@ -68,8 +68,8 @@ class FetchRequest:
     moves_on: bool = False
     """Whether a name or tag may turn to its next version (:mod:`peer.fetching.moving_on`)."""
     expected: bytes | None = None
-    """The content id in the record that the caller gave. A name that is removed and published again
-    begins at version 1, so the record's ``NAME@vN`` may have other files by now."""
+    """The content id in the record that the caller gave. A restored cluster gives some numbers
+    out again, so the record's ``NAME@vN`` may have other files by now."""
 
     def __post_init__(self) -> None:
         """Reject empty texts and options that contradict each other. An empty text usually comes

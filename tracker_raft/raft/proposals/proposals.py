@@ -27,7 +27,7 @@ from tracker_raft.raft.proposals.write_log import SLOW_S
 from tracker_raft.raft.wakeups import WAITING_S, StepScheduler
 from tracker_raft.support.boundary import Boundary
 from tracker_raft.support.histogram import Histogram
-from tracker_raft.versions import META_SINCE, NEWEST, OLDEST, RAISE_VERSION
+from tracker_raft.versions import META_SINCE, NEWEST, OLDEST, RAISE_VERSION, Features
 
 log = logging.getLogger(__name__)
 
@@ -222,7 +222,7 @@ class Proposals:
             self._raising = True
             log.info("raises the cluster from version %d to %d", version, goal)
             fields = {"op": RAISE_VERSION, "version": goal}
-            if goal >= founding.SINCE:
+            if Features(goal).foundings:
                 fields["founding"] = founding.new_id(links.identity(self._node).storage_id)
             operation = pack_operation(0, 0, 0, fields)
             self._engine.propose(pack_entry(stamp_ms, [operation]), self._raised)

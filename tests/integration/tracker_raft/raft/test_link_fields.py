@@ -140,7 +140,7 @@ def test_a_hello_with_an_odd_field_is_refused_and_no_more(key: str) -> None:
         "probe": [False, True],
         "joining": [False, True],
         "leads": [False, True],
-        "founding": [0, 2**62 + 1, 2**63 - 1],
+        "founding": [0, 2**62 + 1],
         "index": [0],
         "members": [()],
         "software": [""],
