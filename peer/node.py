@@ -378,6 +378,8 @@ class Peer(FleetCalls, OriginCalls):
             expect=expect,
             holder=holder,
         )
+        if Path(path).is_file():  # the owner's folder is no copy, so no update replaces it
+            self._fetcher.resolver.note_published(record, tag)
         return shared_by(self._service, holder, record, Path(path), address, listing.protected)
 
     @ends_at_close()

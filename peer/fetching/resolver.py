@@ -43,6 +43,7 @@ from tracker_raft.errors import (
     Refused,
     Unavailable,
 )
+from tracker_raft.identity.signer_trust import SignerTrust
 from tracker_raft.protocol.commands import FileRecord, parse_content_hex, split_reference
 from tracker_raft.support.output.units import duration
 from tracker_raft.support.system import real_time as time
@@ -290,6 +291,16 @@ class Resolver:
         :class:`NotTrusted`."""
         self._check(record, asked, signed_by)
         self._host.remember(asked, record)
+
+    def note_published(self, record: FileRecord, tag: str | None) -> None:
+        """Count a version that this user has just published as seen, so that an update after a
+        restore spares its source. With pinned signers that would pin the user's own key."""
+        own = self._trackers.identity
+        if own is not None and own.signer_trust is SignerTrust.CLUSTER:
+            with suppress(P2PError):
+                self._check(record, record.name, ())
+                if tag:  # only a look-up gives the signature of a tag
+                    self._check(self._trackers.lookup(asked := f"{record.name}@{tag}"), asked, ())
 
     def seen_later(self, record: FileRecord, asked: str) -> Known | None:
         """See :meth:`~tracker_raft.client.trust.verification.Verification.seen_later`."""

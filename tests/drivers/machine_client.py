@@ -36,6 +36,7 @@ class MachineClient(TrackerClient):
         self.config = ClientConfig()
         self._signed = self._push_signer = self._renewal = None
         self._requester = SimpleNamespace(wait=self._poll, pause=time.sleep, note_fleet=int)
+        self._requester.rotation = SimpleNamespace(is_open=False)
         self._lock = threading.Condition()
         self._away = False
         self._clock: Callable[[], float] = time.monotonic

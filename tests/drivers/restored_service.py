@@ -6,6 +6,7 @@ import shutil
 from contextlib import ExitStack, suppress
 from itertools import count
 from pathlib import Path
+from unittest.mock import patch
 
 from instances import Instances
 
@@ -13,6 +14,7 @@ from peer import Peer
 from tracker_raft import new_secret, recover, restore, take_backup
 from tracker_raft.client.trust.joining import join_cluster
 from tracker_raft.identity.join_line import JoinLine
+from tracker_raft.raft.reconfiguration import history_keeper
 
 NAME, STABLE = "models/a", "models/a@stable"
 
@@ -29,7 +31,8 @@ class RestoredService:
         self.publisher = self.peer()
 
     def start(self) -> None:
-        (self.tracker,) = self.instances.found("a")
+        with patch.object(history_keeper, "MEMBERS_WAIT_S", 0.0):
+            (self.tracker,) = self.instances.found("a")
         self.client = self.tracker.client
 
     def peer(self, **options) -> Peer:

@@ -70,6 +70,18 @@ def test_reads_get_the_restored_version_and_an_update_keeps_the_lost_one(
     assert text_at(copy) == "one"
 
 
+@pytest.mark.parametrize("reference", [NAME, STABLE])
+def test_an_update_keeps_the_file_from_which_a_lost_version_was_published(service, reference):
+    service.publish("one", folder=False)
+    service.back_up()
+    (source := service.top / "source").write_text("lost")
+    service.publisher.share(source, NAME, replace=True, tag="stable")
+    service.restore()
+    with pytest.raises(Occupied, match=KEEPS):
+        service.peer().fetch(reference, source, update=True)
+    assert text_at(source) == "lost"
+
+
 def test_an_update_goes_on_with_a_version_that_has_the_lost_number(service):
     lose_second_version(service, NAME, copy := service.top / "copy")
     assert service.publish("again").version == 2

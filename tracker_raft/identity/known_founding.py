@@ -15,6 +15,7 @@ import re
 import threading
 from collections.abc import Callable
 from contextlib import suppress
+from pathlib import Path
 from typing import Final, NamedTuple
 
 from tracker_raft.errors import P2PError
@@ -68,17 +69,13 @@ def _has_joined(own: Credentials) -> bool:
     return not (is_beside and any(own.directory.parent.glob(of_trackers)))
 
 
-def has_last_word(own: Credentials) -> bool:
-    """Whether the founding of ``own`` replaces one that this machine has known before."""
-    return kept_by(own).is_chosen or not _has_joined(own)
-
-
 class KnownFounding:
     """The founding that one client accepts. ``own`` is its identity, if it has one. Thread-safe."""
 
     def __init__(self, own: Credentials | None = None) -> None:
         self._own = own
         self._met = 0
+        self._insisted_by: Path | None = None
         self._lock = threading.RLock()  # a signal handler may call the trackers
         self.on_met: Callable[[int], None] = lambda founding: None
         """The callback that gets the id of each accepted statement. It must not raise."""
@@ -88,9 +85,10 @@ class KnownFounding:
         """The founding that trackers must have, or 0 if any will do."""
         return self._met or (0 if self._own is None else kept_by(self._own).id)
 
-    def insist_on(self, founding: int) -> None:
-        """Expect ``founding``, whichever the identity keeps."""
-        self._met = founding
+    def insist_on(self, founding: int, file: Path) -> None:
+        """Expect the ``founding`` in ``file``, unless the user has chosen that of the identity."""
+        if self._own is None or not kept_by(self._own).is_chosen:
+            self._met, self._insisted_by = founding, file
 
     def after_fork(self) -> None:
         self._lock = threading.RLock()
@@ -126,7 +124,8 @@ class KnownFounding:
         if self._own is None:
             return f"{back}. To use the new cluster instead, start this program again"
         if not _has_joined(self._own):
-            return f"{back}. To use the new cluster instead, start again with its data directory"
+            first = f"delete {self._insisted_by}, and " if self._insisted_by else ""
+            return f"{back}. To use the new cluster instead, {first}start again with its key"
         return (
             f"{back}. To use the new cluster instead, get a TOKEN from its 'invite', run "
             f"'{APP} join --replace TOKEN', and restart your programs"

@@ -55,9 +55,10 @@ class Displacement:
         config = self._replica.config
         reason = (
             f"it has founded a cluster alone, but {hello.node} leads one that has {config.node} "
-            f"as a member. If the volume of {config.node} is missing, mount it. Otherwise move "
-            f"{config.data_dir} aside, start with an empty directory, and use 'replace-node'. That "
-            f"directory has the only copy of what this tracker has acknowledged"
+            f"as a member. If the volume of {config.node} is missing, mount it. If it is lost, "
+            f"move {config.data_dir} aside, start with an empty directory, and use 'replace-node'. "
+            f"Keep that directory: it has the only copy of what this tracker has acknowledged. If "
+            f"it is the cluster that you want, stop the others instead, and start this one again"
         )
         self._server.withdraw(reason)
         with suppress(OSError):  # the leader would withdraw it again after a restart

@@ -57,6 +57,7 @@ from tracker_raft.raft.reconfiguration.leader import Done as ChangeDone
 from tracker_raft.raft.reconfiguration.leader import Reconfiguration
 from tracker_raft.raft.snapshot.file import Snapshot, SnapshotDone
 from tracker_raft.raft.snapshot.manager import SnapshotManager
+from tracker_raft.raft.startup.bootstrap import ERA_BITS
 from tracker_raft.raft.startup.load import LoadedState
 from tracker_raft.raft.status import ReplicaStatus
 from tracker_raft.raft.transport.outgoing import Outgoing
@@ -291,10 +292,12 @@ class Replica:
         """Whether this node is the only voter of a cluster that a secret has founded, and ``hello``
         is from the leader of another founding that has this node as a voter.
 
-        A restored or upgraded cluster is never displaced: it has the founding of its old trackers,
-        or a late one.
+        A cluster that was restored, recovered or upgraded did not begin empty, and is never
+        displaced.
         """
         own, node = self.machine.founding, self.config.node
+        if self.machine.applied >> ERA_BITS:
+            return False
         if own is None or own.is_late or own.id == hello.founding or not self.config.by_secret:
             return False
         return hello.leads and node in hello.members and self.membership.in_force.voters == (node,)

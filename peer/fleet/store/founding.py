@@ -16,7 +16,6 @@ from peer.fleet.store.disk import DISK
 from peer.trackers import Trackers, known_founding_of
 from tracker_raft.errors import P2PError
 from tracker_raft.identity.credentials import Credentials
-from tracker_raft.identity.known_founding import has_last_word
 from tracker_raft.protocol.founding import as_text
 
 FILE_NAME: Final = "founding"
@@ -31,9 +30,8 @@ def tie_to_founding(store: Path, trackers: Trackers) -> None:
     if own is None or known is None:
         return
     file = store / FILE_NAME
-    kept = _read(file, own)
-    if kept and not has_last_word(own):
-        known.insist_on(kept)
+    if kept := _read(file, own):
+        known.insist_on(kept, file)
 
     def remember(founding: int) -> None:
         nonlocal kept

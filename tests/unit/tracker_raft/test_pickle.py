@@ -104,7 +104,14 @@ ORIGIN = tracker_raft.OriginState(
     in_order=False,
     known=1,
 )
+HEAD = tracker_raft.BackupHead("p2p", "n1", "2027-01-01T00:00:00+00:00", 7, 2, 100)
+EVIDENCE = tracker_raft.NodeEvidence("n1", "p2p", Path("x"), 7, 2, 2, 0, 6, 1, 1, "today", 1.5)
 VALUES: dict[str, Any] = {
+    "Backup": tracker_raft.Backup(Path("x"), HEAD, "ab" * 32),
+    "BackupHead": HEAD,
+    "NodeEvidence": EVIDENCE,
+    "RecoveredCluster": tracker_raft.RecoveredCluster("b", ("n1",), 9, (Path("x"),), EVIDENCE),
+    "Restored": tracker_raft.Restored("b", ("n1",), Path("x"), 1, 9, HEAD),
     "Address": Address("h", 1),
     "Change": tracker_raft.Change(1, 2, "replaced", FILE, 2, 0),
     "ClientConfig": tracker_raft.ClientConfig(deadline_s=2.0),

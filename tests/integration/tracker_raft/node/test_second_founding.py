@@ -222,10 +222,14 @@ def test_a_second_founder_stops_when_the_leader_reaches_it_and_keeps_its_data(se
     assert names(service.start("a", "a")) == ["new"]
 
 
-def test_the_old_leader_does_not_stop_a_restored_tracker(service, tmp_path):
+@pytest.mark.parametrize("are_emptied", [False, True], ids=["old", "second founding"])
+def test_no_leader_stops_a_restored_tracker(service, tmp_path, are_emptied):
     b = grown(service)
     typed("backup", tmp_path / "saved", "--data-dir", tmp_path / "b")
     typed("save-authorities", tmp_path / "keys", "--data-dir", tmp_path / "b")
+    if are_emptied:
+        service.lose_disk("abc")
+        b = service.found("abc")[1]
     service.lose_disk("a")
     options = "--one-node", "--id", "a", "--cluster", "p2p-b", "--data-dir", tmp_path / "a"
     typed("restore", tmp_path / "saved", *options, "--authorities", tmp_path / "keys")

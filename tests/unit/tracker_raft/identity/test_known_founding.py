@@ -63,6 +63,19 @@ def test_no_client_stores_a_founding_beside_the_data_of_trackers(tmp_path, place
     assert KnownFounding(Credentials(tmp_path / place)).accepts(SECOND)
 
 
+@pytest.mark.parametrize("role", [AccessRole.READER, AccessRole.TRACKER])
+def test_only_a_choice_of_the_user_overrules_a_store(tmp_path, role):
+    own, store = identity(tmp_path / "ann", role), tmp_path / "store"
+    for is_chosen in (False, True):
+        kept = KeptFounding(SECOND.id, is_chosen)
+        (own.directory / known_founding.FILE_NAME).write_bytes(kept.file)
+        (known := KnownFounding(own)).insist_on(FIRST.id, store)
+        assert known.accepts(SECOND) == is_chosen
+        assert (f"delete {store}" in known.remedies) == (
+            role is AccessRole.TRACKER and not is_chosen
+        )
+
+
 def test_a_new_cluster_keeps_its_first_id_through_snapshots_and_restores():
     machine = raised(raised(TrackerMachine(), NEWEST, founding=1), NEWEST, founding=2)
     restored = TrackerMachine.restore(machine.snapshot()).for_new_cluster(1 << 40)
