@@ -17,13 +17,12 @@ from peer.fleet.cli.names import ReleaseColumn, placement_warnings, placements_o
 from peer.origins.cli_names import bound_names, origin_json, origin_row, unbound
 from tracker_raft.cli.common import check_no_path, emit_json, json_option, prefix_argument
 from tracker_raft.cli.selection import cluster_meant, trackers_option
-from tracker_raft.cli.value_types import time_option
+from tracker_raft.cli.value_types import VersionNumber, time_option
 from tracker_raft.client import OriginState, Placement, Rollout, TrackerClient
 from tracker_raft.client.unserved import CONTENTS_MAX, without_seeder
 from tracker_raft.errors import BadRequest, LocalError, NotFound
 from tracker_raft.fleet.client.shortfalls import Shortfall, shortfalls
 from tracker_raft.protocol.commands import (
-    VERSION_MAX,
     FileRecord,
     Level,
     PeerRecord,
@@ -346,7 +345,7 @@ def _peer_row(peer: PeerRecord) -> tuple[str, ...]:
 @click.option(
     "--expect",
     "expected",
-    type=click.IntRange(0, VERSION_MAX),
+    type=VersionNumber(),
     metavar="N",
     help="Fail unless the newest version of NAME is N. With 0, NAME may only have an origin.",
 )

@@ -38,9 +38,10 @@ from tracker_raft.cli.common import (
     prefix_argument,
 )
 from tracker_raft.cli.selection import trackers_option
+from tracker_raft.cli.value_types import VersionNumber
 from tracker_raft.client.trust.decision import KEY_CHARS_MIN
 from tracker_raft.errors import Conflict, Contended, P2PError
-from tracker_raft.protocol.commands import BATCH_FILES_MAX, VERSION_MAX, FileRecord, check_tag
+from tracker_raft.protocol.commands import BATCH_FILES_MAX, FileRecord, check_tag
 from tracker_raft.protocol.meta import Metadata
 from tracker_raft.protocol.signatures import Signature
 from tracker_raft.support.output.printing import echo
@@ -93,7 +94,7 @@ WATCH_CURE = (
 @click.option("--replace", is_flag=True, help="Publish a new version if NAME already exists.")
 @click.option(
     "--expect",
-    type=click.IntRange(0, VERSION_MAX),
+    type=VersionNumber(),
     metavar="N",
     help="Fail unless the tag, or else the name, is at version N; 0: at none. Implies --replace.",
 )

@@ -220,6 +220,8 @@ def join(line: str, name: str | None, replace: bool) -> None:
         echo(f"renewed the certificate of {who}; the token was not used")
     elif how is Joined.RETURNED:
         echo(f"joined again as {who}; your key and your namespaces stay the same")
+    elif how is Joined.SWITCHED:
+        echo(f"joined the other founding as {who}; your key stays the same, so you can go back")
     else:
         echo(f"joined as {who}; the certificate is in {joined.directory}")
     if joined.signer_trust is not meant.trust:
@@ -241,8 +243,9 @@ def _why_refused(own: Credentials) -> str:
             client.status(deadline_s=REVOKED_S)
     except OtherFounding:
         return (
-            "trackers with empty directories have founded a new cluster since; the token was not "
-            "used. Bring their volumes back. To use the new cluster instead, add --replace"
+            "the trackers are of another founding now; the token was not used. If they have lost "
+            "their data, bring their volumes back. If this is the cluster that you want, add "
+            "--replace"
         )
     except P2PError as error:
         if isinstance(error, Forbidden) and "was revoked" in error.message:

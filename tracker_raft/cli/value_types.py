@@ -8,6 +8,7 @@ from typing import Any, Final, TypeVar
 import click
 
 from tracker_raft.errors import BadRequest
+from tracker_raft.protocol.commands import VERSION_MAX
 from tracker_raft.support import values
 from tracker_raft.support.output.units import duration
 
@@ -71,6 +72,17 @@ def time_option(
         metavar="TIME",
         help=text,
     )
+
+
+class VersionNumber(click.IntRange):
+    """An option type for the number of a version, or 0. It also takes ``v4``, as outputs say."""
+
+    def __init__(self) -> None:
+        super().__init__(0, VERSION_MAX)
+
+    def convert(self, value: Any, param: click.Parameter | None, ctx: click.Context | None) -> Any:
+        digits: Any = str(value).removeprefix("v")
+        return super().convert(digits, param, ctx)
 
 
 class OrVariable(click.Option):

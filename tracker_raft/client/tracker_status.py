@@ -134,6 +134,7 @@ class TrackerStatus(TypedDict):
             first commit, and empty if a release before 0.10.0 has founded the cluster.
         founding: The id of the cluster's founding, which restored clusters inherit. It is None
             before cluster version 12.
+        withdrawn: Why this tracker serves no clients, or None if it does.
         takes_name: Whether this tracker is empty, and may still take the name of its cluster.
         joining: Whether this tracker waits to become a member.
         votes: Whether this tracker votes.
@@ -210,6 +211,7 @@ class TrackerStatus(TypedDict):
     members_settled: NotRequired[bool]
     history: NotRequired[str | None]
     founding: NotRequired[str | None]
+    withdrawn: NotRequired[str | None]
     takes_name: NotRequired[bool]
     joining: NotRequired[bool]
     votes: NotRequired[bool]

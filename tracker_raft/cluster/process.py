@@ -292,6 +292,7 @@ def child_environment() -> dict[str, str]:
     environment = dict(os.environ)
     for name in ("P2P_NODE_TRUST", "P2P_NODE_SECRET", "P2P_NODE_SECRET_FILE"):
         environment.pop(name, None)  # a local cluster has an identity of its own
+    environment.pop("P2P_NODE_FOUND", None)  # and its layout says whether it exists
     inherited = environment.get("PYTHONPATH", "").split(os.pathsep)
     # An empty item means the working directory, usually by mistake ($PYTHONPATH:/x).
     places = import_path.for_child([Path(place).absolute() for place in inherited if place])

@@ -440,6 +440,8 @@ def impaired(reports: Sequence[NodeReport]) -> dict[str, str]:
             found[report.node] = f"is {report.condition}{why}"
         elif report.shut_out is not None:
             found[report.node] = f"is refused: {report.shut_out}"
+        elif why := report.get("withdrawn"):
+            found[report.node] = f"serves no clients: {why}"
         elif report.get("disk_full"):
             found[report.node] = "has a full disk: it accepts no writes and cannot lead"
         elif hangs_ms := report.get("disk_hangs_ms"):

@@ -118,15 +118,15 @@ class KnownFounding:
     def remedies(self) -> str:
         """What to do if the trackers are of another founding."""
         back = (
-            "Trackers with empty directories have founded a new cluster, without the old one's "
-            "data. Bring their volumes back, or restore a backup"
+            "Trackers with empty directories have once founded a second cluster. If that one "
+            "runs, bring their volumes back, or restore a backup. If the right one runs"
         )
         if self._own is None:
-            return f"{back}. To use the new cluster instead, start this program again"
+            return f"{back}, start this program again"
         if not _has_joined(self._own):
             first = f"delete {self._insisted_by}, and " if self._insisted_by else ""
-            return f"{back}. To use the new cluster instead, {first}start again with its key"
+            return f"{back}, {first}start again with its key"
         return (
-            f"{back}. To use the new cluster instead, get a TOKEN from its 'invite', run "
+            f"{back}, get a TOKEN from its 'invite', run "
             f"'{APP} join --replace TOKEN', and restart your programs"
         )

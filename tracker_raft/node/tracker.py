@@ -222,6 +222,7 @@ class Tracker:
             fleet = partial(FleetMonitor, source, mirrors=services.mirror_use)
             monitoring = self._monitoring = parts.enter_context(closing(Monitor(source, fleet)))
             recovered.journal.sync()  # durable before others learn the identity of this directory
+            control.why_withdrawn = lambda: server.why_withdrawn
             control.http = await monitoring.listen()
             await server.start()
             await links.start()

@@ -72,6 +72,8 @@ class Admin:
         self._started_s = time.monotonic()
         self.http = ""
         """The address of the HTTP port, or an empty string if there is none."""
+        self.why_withdrawn: Callable[[], str] = str
+        """A function that says why the tracker serves no clients, or returns an empty string."""
         self.stats: Callable[[Actor | None], Awaitable[bytes]] | None = None
         """A function that builds the JSON reply to ``stats`` for a caller. It is None until the
         tracker serves."""
@@ -305,6 +307,7 @@ class Admin:
             "joining": links.me.joining,
             "history": history.mark if history.firm else None,
             "founding": (founding := replica.machine.founding) and as_text(founding.id),
+            "withdrawn": self.why_withdrawn() or None,
             "takes_name": config.takes_name and not history.firm,
             "votes": replica.membership.votes,
             "members": self._members(elections.behind),

@@ -5,7 +5,6 @@ from __future__ import annotations
 
 import os
 from collections.abc import Collection
-from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
@@ -14,13 +13,14 @@ from peer.fleet.agent.ownership import OWNER_NAME
 from peer.tasks import Scope
 from tracker_raft.errors import LocalError, P2PError
 from tracker_raft.identity.credentials import Credentials
+from tracker_raft.identity.known_founding import kept_by
 
 STORE_PARTS: Final = OWNER_NAME, "contents", "files", "incoming", "removed"
 
 
 class Rejoined(LocalError):
-    """The host has a new key, and no tracker answers the agent with its old one. A repeat helps
-    with a new peer, which ``p2p-cluster agent`` starts by itself."""
+    """The host has joined again, and no tracker answers the agent with its old identity. A repeat
+    helps with a new peer, which ``p2p-cluster agent`` starts by itself."""
 
 
 class Watchdog:
@@ -29,9 +29,9 @@ class Watchdog:
     def __init__(
         self, store: Path, socket: Path, identity: Credentials | None, scope: Scope
     ) -> None:
-        self._identity: tuple[Path, str] | None = None
+        self._identity: tuple[Path, str, int] | None = None
         if identity is not None:
-            self._identity = identity.directory, identity.principal.key
+            self._identity = identity.directory, identity.principal.key, kept_by(identity).id
         self._scope = scope
         with explained(f"read the store {store}"):
             places = [socket, *(store / part for part in STORE_PARTS)]
@@ -59,12 +59,15 @@ class Watchdog:
             raise LocalError(f"the agent has lost its thread {lost[0]!r}; start it again")
 
     def check_identity(self) -> None:
-        """Raise :class:`Rejoined` if the host has a new key because it has joined again, as after
-        a restore of the trackers. The peer id of an agent belongs to its key."""
+        """Raise :class:`Rejoined` if the host has joined again, with a new key or in another
+        founding. The peer id of an agent belongs to its key."""
         if self._identity is None:
             return
-        directory, key = self._identity
-        with suppress(P2PError):  # it is being replaced
-            key = Credentials(directory).principal.key
-        if key != self._identity[1]:
-            raise Rejoined(f"no tracker answers the agent, and {directory} has a new key")
+        directory, key, founding = self._identity
+        try:
+            own = Credentials(directory)
+        except P2PError:  # it is being replaced
+            return
+        kept = kept_by(own)
+        if own.principal.key != key or (kept.is_chosen and kept.id != founding):
+            raise Rejoined(f"no tracker answers the agent, and {directory} has a new identity")

@@ -291,7 +291,7 @@ def agent(
         except Cloned as error:
             echo(f"{error}; this agent restarts with a new id", err=True)
         except Rejoined as error:
-            echo(f"{error}; this agent restarts with that key", err=True)
+            echo(f"{error}; this agent restarts with it", err=True)
 
 
 def _settles(core: AgentCore) -> bool:

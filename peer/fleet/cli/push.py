@@ -23,7 +23,7 @@ from peer.fleet.pushing.decisions import described
 from peer.fleet.pushing.request import COPIES, COPIES_MAX, default_name, path_of
 from tracker_raft.cli.common import emit_json, given_path, json_option
 from tracker_raft.cli.selection import cluster_meant, trackers_option
-from tracker_raft.cli.value_types import time_option
+from tracker_raft.cli.value_types import VersionNumber, time_option
 from tracker_raft.client import Rollout, RolloutHost, Undone
 from tracker_raft.errors import BadRequest
 from tracker_raft.fleet.cli.placements import on_option
@@ -108,7 +108,7 @@ SILENT_S = 10.0
 )
 @click.option(
     "--expect",
-    type=click.IntRange(0),
+    type=VersionNumber(),
     metavar="N",
     help="Fail unless the first tag, or else the name, is at version N; 0: at none.",
 )

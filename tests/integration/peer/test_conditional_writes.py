@@ -111,7 +111,7 @@ def test_the_commands_fail_unless_their_condition_holds(cluster, me, name):
 
     me.share("a", name)
     for command in (("share", "b", "--name", name), ("rm", name)):
-        refused = run(*command, "--expect", "2")
+        refused = run(*command, "--expect", "v2")
         assert (refused.exit_code, "is at v1, expected v2" in refused.output) == (1, True)
         assert "--replace" not in refused.output
     assert run("share", ".", "--each", "--expect", "0").exit_code == 2

@@ -104,7 +104,8 @@ def test_an_agent_stays_with_its_founding_until_its_user_chooses_another(
         run("place", "a")
         wait_until((tmp_path / "paths" / "a").exists, "the path is there")
 
-        service.lose_disk("a")
+        service.stop("a")
+        (tmp_path / "a").rename(tmp_path / "volume")
         (empty,) = service.found("a")
         wait_until(has_refused, "the agent refuses the new cluster")
         running.terminate()
@@ -118,3 +119,12 @@ def test_an_agent_stays_with_its_founding_until_its_user_chooses_another(
 
         run("join", "--replace", empty.invite("operator"))
         wait_until(lambda: [*empty.client.agents()], "the agent has gone over")
+
+        service.lose_disk("a")
+        (tmp_path / "volume").rename(tmp_path / "a")
+        (first,) = service.found("a")
+        assert "key stays" in run("join", "--replace", first.invite("operator"))
+        (tmp_path / "weights").write_text("2")
+        run("push", tmp_path / "weights", "--name", "a")
+        path = tmp_path / "paths" / "a"
+        wait_until(lambda: path.exists() and path.read_text() == "2", "the agent has come back")

@@ -229,13 +229,19 @@ class Recovery:
         self._stack.enter_context(owned(place))
         storage = Directory(place)
         try:
-            return last_state(storage)
+            state = last_state(storage)
         except OSError as error:
             raise LocalError(f"{place} cannot be read: {error}; nothing was done") from error
         except (Damaged, Unsupported, LocalError) as error:
             raise type(error)(f"{place}: {error.message}") from error
         finally:
             storage.close()
+        if state.index <= 1:  # a new journal begins with one entry
+            raise NotFound(
+                f"{place} has never had a cluster's data; nothing was done. Mount the tracker's "
+                f"volume, name another survivor, or restore a backup"
+            )
+        return state
 
     def recover(self, cluster: str | None = None) -> RecoveredCluster:
         """Create the new cluster: from this node, or all nodes of a cluster of ``up``.

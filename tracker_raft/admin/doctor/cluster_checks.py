@@ -100,6 +100,8 @@ def _members(reports: Sequence[NodeReport]) -> Iterator[Diagnosis]:
         advice = f"See its log ({logs}), and restart it"
         if report := next((one for one in reports if one.node == node and one.shut_out), None):
             advice = _for_refused(report)
+        if any(one.node == node and one.get("withdrawn") for one in reports):
+            advice = "Keep its directory: it has founded a second cluster. Its log names the remedy"
         if any(one.node == node and one.get("disk_hangs_ms") for one in reports):
             advice = "Check its volume, and 'dmesg' there. The tracker resumes when the disk does"
         if any(one.node == node and blocking_tls.COMPARE in str(one.problem) for one in reports):

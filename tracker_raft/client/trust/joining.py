@@ -22,6 +22,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace
 from enum import Enum, auto
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -76,6 +77,8 @@ class Joined(Enum):
     """The key had lapsed, and the token admitted it again."""
     REPLACED = auto()
     """The cluster refused the old key, so the token admitted a new one."""
+    SWITCHED = auto()
+    """The token admitted the same key to another founding of the cluster."""
 
 
 def ensure_joined(
@@ -188,32 +191,68 @@ def join_cluster(
     name: str,
     *,
     tracker: bool = False,
-    chooses: bool = False,
     deadline_s: float = JOIN_S,
 ) -> Credentials:
     """Join with ``line`` as ``name``, and replace ``directory`` by one with the new credentials.
 
-    With ``tracker``, join as a tracker and not as a client. ``chooses`` says that the user wants
-    this cluster, whichever founding the machine has known. Raises :class:`Forbidden` if the token
+    With ``tracker``, join as a tracker and not as a client. Raises :class:`Forbidden` if the token
     is for the other kind or is not valid any more, or if its trackers belong to another cluster.
     Raises :class:`NoTracker` if none answers. The same call may then be repeated.
     """
     with locked(directory):
-        return _enroll(line, directory, name, tracker, chooses, Deadline(deadline_s))
+        return _enroll(line, directory, _next_key(directory), name, Deadline(deadline_s), tracker)
 
 
-def _enroll(
-    line: JoinLine, directory: Path, name: str, tracker: bool, chooses: bool, deadline: Deadline
-) -> Credentials:
+def join_instead(line: JoinLine, directory: Path, name: str) -> tuple[Credentials, Joined]:
+    """Join as :func:`join_cluster`, whichever founding the machine has known.
+
+    Between two foundings with the same authorities, the key stays. The user may come back, and only
+    that key owns their namespaces.
+    """
+    with locked(directory):
+        deadline = Deadline(JOIN_S)
+        enroll = partial(_enroll, line, directory, name=name, deadline=deadline, chooses=True)
+        if (key := _key_in_other_founding(line, directory, deadline)) is not None:
+            with suppress(Forbidden):  # it may be revoked here
+                return enroll(key), Joined.SWITCHED
+        return enroll(_next_key(directory)), Joined.NEW
+
+
+def _key_in_other_founding(line: JoinLine, directory: Path, deadline: Deadline) -> bytes | None:
+    """Return the key in ``directory`` if it has the authority of ``line``, but not its founding."""
+    try:
+        own = _usable(directory)
+    except Damaged:
+        return None
+    if own is None or not own.is_of(line.authority):
+        return None
+    if not (known := known_founding.kept_by(own).id):
+        return None
+    _, met = _call(line, commands.Ping(), deadline)
+    return None if met in (0, known) else credentials.read(directory / credentials.KEY)
+
+
+def _next_key(directory: Path) -> bytes:
+    """Return a new key for ``directory``, or the one that an interrupted attempt has stored."""
     # Imported here: it is slow, and only joining needs it.
     with LATE_IMPORT:
         from tracker_raft.identity.authority import new_key
     kept = credentials.staging(directory) / credentials.KEY
     if kept.exists():
-        key = credentials.read(kept)
-    else:
-        key = new_key()
-        credentials.write(kept, key)
+        return credentials.read(kept)
+    credentials.write(kept, key := new_key())
+    return key
+
+
+def _enroll(
+    line: JoinLine,
+    directory: Path,
+    key: bytes,
+    name: str,
+    deadline: Deadline,
+    tracker: bool = False,
+    chooses: bool = False,
+) -> Credentials:
     files, reply, founding = _admit(line, key, name, tracker, deadline)
     if founding:
         files[known_founding.FILE_NAME] = known_founding.KeptFounding(founding, chooses).file
@@ -234,19 +273,25 @@ def _admit(
     """Use ``line`` for ``key``. Return the files of the new credentials, the reply, and the id of
     the cluster's founding."""
     with LATE_IMPORT:
-        from tracker_raft.identity.authority import request_for  # as in _enroll
+        from tracker_raft.identity.authority import request_for  # as in _next_key
+    operation = commands.Enroll(line.secret, request_for(key), name, tracker)
+    reply, founding = _call(line, operation, deadline)
+    files = read_reply(operation, reply, lambda body: _files_of(body, line.trackers))
+    return files, reply, founding
+
+
+def _call(line: JoinLine, operation: commands.Operation, deadline: Deadline) -> tuple[Reply, int]:
+    """Send ``operation`` to the trackers of ``line``, without a certificate. Return the reply and
+    the id of their founding."""
     config = ClientConfig()
     authority = _authority(line, deadline, config)
     requester = Requester(
         *(line.trackers, config, random.Random(), time.monotonic), PinnedTls(authority)
     )
-    operation = commands.Enroll(line.secret, request_for(key), name, tracker)
     try:
-        reply = requester.call(operation, deadline)
+        return requester.call(operation, deadline), requester.founding.id
     finally:
         requester.close()
-    files = read_reply(operation, reply, lambda body: _files_of(body, line.trackers))
-    return files, reply, requester.founding.id
 
 
 def join_as_tracker(

@@ -9,7 +9,7 @@ from tracker_raft.client.trust.joining import (
     Joined,
     ensure_joined,
     follow_line,
-    join_cluster,
+    join_instead,
     restore_key,
 )
 from tracker_raft.config import ID_RULE, NODE_ID
@@ -68,7 +68,7 @@ def join_as_user(line: JoinLine, name: str | None, replace: bool) -> tuple[Crede
     restored = None if replace else _restored(line)
     with if_unwritable("set XDG_CONFIG_HOME to a writable directory, also for later commands"):
         if replace:
-            joined, how = join_cluster(line, place, name, chooses=True), Joined.NEW
+            joined, how = join_instead(line, place, name)
         else:
             joined, how = restored or ensure_joined(line, place, name)
     if how is Joined.ALREADY and follow_line(line, joined):

@@ -14,12 +14,14 @@ import peer
 from tracker_raft import (
     BadRequest,
     LocalError,
+    NotFound,
     OtherFounding,
     P2PError,
     TrackerClient,
     TrackerNode,
     join,
     new_secret,
+    recover,
 )
 from tracker_raft.identity.known_founding import FILE_NAME
 from tracker_raft.raft.reconfiguration import history_keeper
@@ -121,6 +123,33 @@ def test_join_replace_chooses_the_new_cluster(service):
     assert names(empty) == ["new"]
 
 
+def test_whoever_goes_to_the_second_founding_and_back_still_owns_their_namespace(service):
+    def replace(node):
+        return join(node.invite("publisher"), name="ann", replace=True).principal.key
+
+    key = replace(service.found("a")[0])
+    with patient_client() as client:
+        client.publish("ann/one", **placeholder("one"))
+    unmount(service, "a")
+    assert "key stays" in typed("join", "--replace", service.found("a")[0].invite())
+    mount(service, "a")
+    (first,) = service.found("a")
+    assert replace(first) == key
+    with patient_client() as client:
+        client.publish("ann/two", **placeholder("two"))
+    assert replace(first) != key, "within one founding, the key is replaced"
+
+
+def test_a_key_that_the_chosen_founding_has_revoked_is_replaced(service):
+    (first,) = service.found("a")
+    key = join(first.invite(), name="ann").principal.key
+    first.client.revoke(key)
+    unmount(service, "a")
+    join(service.found("a")[0].invite(), name="ann", replace=True)
+    mount(service, "a")
+    assert join(service.found("a")[0].invite(), name="ann", replace=True).principal.key != key
+
+
 def test_an_identity_of_the_last_release_learns_the_founding_at_its_first_call(service):
     own = join(service.found("a")[0].invite(), name="ann")
     (own.directory / FILE_NAME).unlink()
@@ -218,6 +247,9 @@ def test_a_second_founder_stops_when_the_leader_reaches_it_and_keeps_its_data(se
     service.stop("bc")
     monkeypatch.setattr(history_keeper, "MEMBERS_WAIT_S", 10 * LIMIT_S)
     waits_because(service.start("a", "a"), "waits for that leader")
+    for command, status in ("status", 3), ("doctor", 1):
+        said = typed(command, "--data-dir", service.directory / "a", status=status)
+        assert "a serves no clients" in said
     monkeypatch.setattr(history_keeper, "MEMBERS_WAIT_S", 0.0)
     assert names(service.start("a", "a")) == ["new"]
 
@@ -247,6 +279,9 @@ def test_empty_trackers_found_nothing_if_the_cluster_is_declared_to_exist(servic
     started = [service.start(node, members, found=False) for node in members]
     wait_until(lambda: len(started[0].client.status()["links"]) == len(members) - 1, "all met")
     assert "once without found=False" in waits_because(started[0], "Mount its volume")
+    service.stop(members)
+    with pytest.raises(NotFound, match="has never had a cluster's data"):
+        recover(service.directory / "a", force=True)
     mount(service, members)
     assert names(service.found(members, found=False)[0]) == ["old"]
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Iterator
 from dataclasses import replace
+from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
@@ -19,6 +20,7 @@ from tracker_raft.config import Address
 from tracker_raft.errors import Forbidden, NoTracker
 from tracker_raft.identity import credentials, mounted
 from tracker_raft.identity.credentials import Credentials
+from tracker_raft.identity.principal import AccessRole
 from tracker_raft.support.system import real_time
 
 HOURS, YEARS = 2 / 24, 800
@@ -51,6 +53,15 @@ def test_a_call_renews_what_a_wrong_clock_has_issued(
     assert works(ann.directory)
     healed = Credentials(ann.directory)
     assert healed.is_valid() and healed.principal == ann.principal
+
+
+def test_a_program_that_only_asks_one_tracker_for_its_status_renews_too(host, tmp_path):
+    ann = join_cluster(host.line(AccessRole.OPERATOR), tmp_path / "ann", "ann")
+    aged(host, ann, (ann.expires - datetime.now(UTC)).days - 1)
+    due = ann.expires
+    with patient_client(ann.trackers(), identity=ann) as client:
+        client.status(ann.trackers()[0])
+    assert Credentials(ann.directory).expires > due
 
 
 def test_a_program_that_stays_connected_renews_too(host: Host, ann: Credentials) -> None:
