@@ -166,6 +166,11 @@ def removed_name_is_published_again(log):
     log.write({"op": "remove", "name": "b@v1", "expected_content": content("old")})
 
 
+@story(1)
+def founding_is_proposed(log):
+    log.entry((0, 0, 0, {"op": "raise_version", "version": log.machine.version, "founding": 7}))
+
+
 @story(1, session_skip_max=10, session_reply_units_max=2)
 def session_limits(log):
     log.write({"op": "open_session", "secret_hash": content("secret"), "by": user("ann")})

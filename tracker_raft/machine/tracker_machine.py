@@ -260,7 +260,8 @@ class TrackerMachine:
             return self._sessions.open(self.time_ms, secret_hash, by, self._admit)
         if op == RAISE_VERSION:
             asked = check_int("version", body.get("version"), OLDEST, NEWEST)
-            if Features(asked).foundings and "founding" in body:
+            features = Features(asked)
+            if features.foundings and "founding" in body:
                 proposed = check_int("founding", body["founding"], 1, INTEGER_MAX)
                 self.settings.note_founding(Founding(proposed, is_late=self.version > OLDEST))
             raise_version(self._tables, asked, self.time_ms)

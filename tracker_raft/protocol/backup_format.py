@@ -20,6 +20,7 @@ from datetime import datetime
 import msgpack
 
 from tracker_raft.errors import Damaged, Unsupported
+from tracker_raft.support.as_json import AsJson
 from tracker_raft.support.structs import dataclass
 
 MAGIC = b"P2PBACK1"
@@ -38,7 +39,7 @@ _TYPES = {
 
 
 @dataclass(frozen=True, slots=True)
-class BackupHead:
+class BackupHead(AsJson):
     """The header of a backup.
 
     Attributes:
