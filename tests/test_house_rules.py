@@ -266,6 +266,7 @@ WALL_CLOCK = {
     "peer/gateways/hub/xet.py": "clients expect the end of a token by it",
     "peer/gateways/s3/gateway.py": "clients compare the dates of objects",
     "peer/fleet/store/local/bindings.py": "the age of a binding, also after a reboot",
+    "peer/fleet/fetching/tracker_silence.py": "the age of a silence, also after a reboot",
     "peer/cli/display.py": "how long ago, for people",
     "peer/fleet/store/upkeep.py": "the age of verifications, also after a restart",
     "peer/fleet/store/disk.py": "stored files are dated by it",

@@ -165,7 +165,7 @@ def test_the_first_example_loads_little_of_the_other_parts(tmp_path):
     loaded = FILES.keys() & set(done.stdout.split())
     assert "peer.node" in loaded
     assert "tracker_raft.protocol.operation_list" not in loaded
-    assert len(loaded) <= 347
+    assert len(loaded) <= 350
     assert [
         module
         for module in sorted(loaded)

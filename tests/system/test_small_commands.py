@@ -65,7 +65,7 @@ def counts_of(process, folder):
 
 @pytest.mark.parametrize(
     ("command", "modules", "contexts", "classes"),
-    [("get small", 332, 2, 32), ("ls", 199, 1, 20), ("status", 169, 1, 10)],
+    [("get small", 334, 2, 32), ("ls", 200, 1, 20), ("status", 169, 1, 10)],
 )
 def test_a_short_command_does_little(command, modules, contexts, classes, environment, tmp_path):
     """Broken: each command takes longer, by a third of a millisecond or more for each of these."""

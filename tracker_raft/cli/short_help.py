@@ -41,7 +41,7 @@ RARE_OPTIONS: Final = {
     "publish": _CLUSTER,
     "push": f"--follow-links --rehash --allow-empty --anew --ask-hosts --remove --expect --on "
     f"--replace {_SERVING} {_CLUSTER}",
-    "share": "--meta --prefix --advertise --follow-links --rehash --log --allow-empty "
+    "share": "--meta --prefix --advertise --follow-links --rehash --log --allow-empty --expect "
     f"{_TUNING} {_CLUSTER}",
     "up": "--authorities --secure --election-timeout --log-format",
 }

@@ -86,9 +86,9 @@ class Host:
 
     def _silence(self) -> TrackerSilence | None:
         if self.silence is None and self._store_of(self._agent) is not None:
-            with suppress(OSError), LATE_IMPORT:  # no descriptor may be left
-                from peer.fleet.fetching.tracker_silence import TrackerSilence
-
+            with suppress(OSError):  # no descriptor may be left
+                with LATE_IMPORT:
+                    from peer.fleet.fetching.tracker_silence import TrackerSilence
                 sockets = sockets_of(self._agent) or sockets_of(None)
                 self.silence = TrackerSilence(sockets, self.cluster)
         return self.silence
