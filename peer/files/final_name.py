@@ -8,6 +8,7 @@ from __future__ import annotations
 import errno
 import os
 import stat
+from contextlib import suppress
 from pathlib import Path
 
 from peer.files.destination import exists, is_directory, is_vacant
@@ -42,6 +43,17 @@ def give_name(part: Path, destination: Path, *, by_file: bool = False) -> None:
     for name in sorted(os.listdir(part)):  # noqa: PTH208
         give_name(part / name, destination / name, by_file=by_file)
     os.rmdir(part)  # noqa: PTH106
+
+
+def forget_directory(gone: Path, beside: Path) -> None:
+    """rclone's write cache keeps a directory that was removed, and loses a file that takes its
+    name. It does give up one that is renamed, here to a free name in the directory ``beside``."""
+    with suppress(OSError):  # check_arrived notices a loss
+        gone.mkdir()
+        try:
+            gone = gone.rename(beside / os.urandom(8).hex())
+        finally:
+            gone.rmdir()
 
 
 def check_arrived(file: Path) -> None:

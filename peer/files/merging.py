@@ -26,7 +26,7 @@ from peer.files import failpoints
 from peer.files.descending import Descent, descend
 from peer.files.destination import exists, is_directory, is_no_content, is_partial, part_path
 from peer.files.displacing import Displacer, displaced_name
-from peer.files.final_name import Appeared, check_arrived, give_name
+from peer.files.final_name import Appeared, check_arrived, forget_directory, give_name
 from peer.files.inventory import Inventory
 from peer.files.known_files import AllFiles
 from peer.files.live import Live
@@ -188,7 +188,10 @@ class Merger:
         removal must use the new one. But rclone renames only the listed one properly."""
         refused = len(self.refused)
         if exists(target := self._top / path):
-            self.prune(target, as_listed)
+            via = source.parent if self._by_file and is_directory(target) else None
+            descend(self._prune(target, as_listed, via))
+            if via is not None:
+                forget_directory(target, via)
         if len(self.refused) > refused:  # what is left there is not the user's
             self.refused[path] = "waits for the removal of the directory at its path"
             return
@@ -227,7 +230,9 @@ class Merger:
         """Remove the known entries at and below ``place``, as far as the patterns select them."""
         descend(self._prune(place, path))
 
-    def _prune(self, place: Path, path: str) -> Descent[None]:
+    def _prune(self, place: Path, path: str, via: Path | None = None) -> Descent[None]:
+        """Files first move to the directory ``via``, if given. rclone may else keep a trace of one
+        that was just read, which blocks the name of its directory."""
         is_selected = self.scope is None or is_within(path, self.scope)
         if not is_selected and path not in self._above_scope:
             return
@@ -237,12 +242,13 @@ class Merger:
             if not self._by_file:
                 self.files.remove(place, path)
             elif self.known.has(path, place):
-                place.unlink(missing_ok=True)
+                with suppress(FileNotFoundError):
+                    (place if via is None else place.rename(via / os.urandom(8).hex())).unlink()
         elif self.known.has_directory(path, place) and not is_partial(place.name):
             with writable(place):
                 for name in self._names_in(path):
                     with self._alone(path_in(path, name)):
-                        yield self._prune(place / name, path_in(path, name))
+                        yield self._prune(place / name, path_in(path, name), via)
             with suppress(OSError):  # it holds entries of the user's
                 if is_selected:
                     place.rmdir()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shutil
 import signal
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
@@ -33,6 +34,7 @@ from peer.fetching.left_partials import clear_left_partials
 from peer.files import failpoints
 from peer.files.delivery import whole_file
 from peer.files.destination import part_path
+from peer.files.final_name import give_name
 from peer.files.keeping import finish_killed_merge
 from peer.files.leftovers import remove_leftovers
 from peer.files.live import Live
@@ -414,17 +416,26 @@ def test_a_stopped_command_leaves_no_mix_of_two_versions(folder, tmp_path, bring
 
 @on("rclone")
 @pytest.mark.parametrize("follows", [False, True])
-def test_a_file_that_takes_the_name_of_a_directory_arrives_or_fails(folder, tmp_path, follows):
-    """rclone 1.60 loses that file in its write cache, and reports no error."""
+def test_a_file_that_takes_the_name_of_a_directory_arrives(folder, tmp_path, follows):
+    """rclone 1.60 loses that file if its write cache still has the directory."""
     owned = subscriber(folder / "copy") if follows else None
     download(version(tmp_path, "one", "x/y"), top := folder / "copy", owned=owned)
-    second = version(tmp_path, "two", "x")
+    download(version(tmp_path, "two", "x"), top, owned=owned)
+    assert held(top) == {"x": b"twox"} and [*folder.iterdir()] == [top]
+
+
+@on("rclone")
+def test_a_file_that_the_write_cache_has_lost_is_an_error(folder):
+    (folder / "x").mkdir()
+    (folder / "x" / "y").write_text("old")
+    (folder / "new").write_text("new")
+    shutil.rmtree(folder / "x")
     try:
-        download(second, top, owned=owned)
+        give_name(folder / "new", folder / "x", by_file=True)
     except LocalError as error:
         assert "fetch again" in str(error)
-        download(second, top, owned=owned)
-    assert held(top) == {"x": b"twox"}
+    else:  # a later rclone may have mended it
+        assert (folder / "x").read_text() == "new"
 
 
 @on("squashed")
