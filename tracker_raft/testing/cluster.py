@@ -301,9 +301,9 @@ class ChaosCluster(Cluster):
     def _setup(self) -> dict[Path, bytes]:
         """Return the files that :meth:`reset` keeps: the list of nodes, and all credentials.
         A tracker may still be learning the founding and the addresses of the others, so those do
-        not count."""
+        not count, nor do the hidden files in which it writes them first."""
         top = self.data_dir
-        patterns = "*.json", f"{DIRECTORY}/*", f"*/{DIRECTORY}/*"
+        patterns = "*.json", f"{DIRECTORY}/[!.]*", f"*/{DIRECTORY}/[!.]*"
         found = (path for pattern in patterns for path in top.glob(pattern))
         learned = ADDRESSES, known_founding.FILE_NAME
         return {one: one.read_bytes() for one in found if one.is_file() and one.name not in learned}

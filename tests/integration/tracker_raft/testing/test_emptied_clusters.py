@@ -132,3 +132,12 @@ def test_a_cluster_is_reused_although_a_tracker_has_learnt_addresses(tracker_clu
     addresses = tracker_cluster.data_dir / "n1/identity/trackers.txt"
     addresses.write_text(f"{addresses.read_text()}{tracker_cluster.endpoint('n2')}\n")
     assert tracker_cluster.reset()
+
+
+@pytest.mark.full
+def test_a_file_that_a_tracker_is_still_writing_does_not_prevent_a_reset(tracker_cluster):
+    """A new tracker stores its founding just when its cluster is ready."""
+    unfinished = tracker_cluster.data_dir / "n1" / "identity" / ".founding.txt.0badcafe.new"
+    unfinished.touch(0o600)
+    assert tracker_cluster.reset()
+    unfinished.unlink()
