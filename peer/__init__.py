@@ -63,11 +63,9 @@ if TYPE_CHECKING:
     from peer.content.manifest import FileEntry as FileEntry
     from peer.content.manifest import Kind as Kind
     from peer.content.manifest import Manifest as Manifest
-    from peer.content.manifest import Symlink as Link  # noqa: F401 deprecated
     from peer.content.manifest import Symlink as Symlink
     from peer.fetching.folder_search import FoundFile as FoundFile
     from peer.fetching.folder_search import FoundFiles as FoundFiles
-    from peer.fetching.resolver import Resolved as Resolved
     from peer.files.destination import NoSpace as NoSpace
     from peer.files.destination import Occupied as Occupied
     from peer.files.partial import BeingFetched as BeingFetched
@@ -87,6 +85,7 @@ if TYPE_CHECKING:
     from peer.transfer.download.downloader import Cancelled as Cancelled
     from peer.transfer.download.downloader import Download as Download
     from peer.transfer.download.downloader import NoSource as NoSource
+    from peer.transfer.download.request import Resolved as Resolved
     from tracker_raft.settings import Settings as Settings
 
 
@@ -101,7 +100,7 @@ else:
             "transfer.download.downloader": "Cancelled Download NoSource",
             "following.follower": "Following",
             "fetching.folder_search": "FoundFile FoundFiles",
-            "fetching.resolver": "Resolved",
+            "transfer.download.request": "Resolved",
             "limits": "PeerLimits",
             "node": "Peer Settings",
             "progress": "Fetched Progress",
@@ -111,7 +110,6 @@ else:
             "files.destination": "NoSpace Occupied",
             "files.partial": "BeingFetched",
         },
-        renamed={"Link": "Symlink"},
     )
 
 # The program that uses the package configures logging.

@@ -8,13 +8,8 @@
 
 from __future__ import annotations
 
-from dataclasses import field
-from typing import Any
-
-from peer.support.former_limits import Former, resolve, with_former_fields
 from tracker_raft.config import KIB, MIB
 from tracker_raft.protocol.commands import PIECE_BYTES_MIN
-from tracker_raft.support import deprecated
 from tracker_raft.support.arguments import (
     check_fields,
 )
@@ -57,8 +52,7 @@ class ManifestLimits:
 class Tuning:
     """Internal: the numbers by which a peer requests and serves pieces.
 
-    A peer uses :data:`DEFAULT_TUNING`, unless its program gives one of these numbers as a
-    deprecated field of :class:`PeerLimits`. :mod:`peer.transfer.swarm` defines the terms.
+    A peer uses :data:`DEFAULT_TUNING`. :mod:`peer.transfer.swarm` defines the terms.
     """
 
     # -- the size of a request --------------------------------------------------------------------
@@ -89,8 +83,6 @@ class Tuning:
     ahead_s: float = 0.4
     """A peer gets another request while it needs less than this time for those that it has. The
     first two requests do not depend on this time."""
-    grows_with_distance: bool = True
-    """A peer with a long round trip gets more requests, and gets them further ahead."""
     manifest_wait_s: float = 1.0
     """After this time a download asks the next peer for the manifest as well."""
 
@@ -119,8 +111,6 @@ class Tuning:
     connections_per_peer: int = 2
     """The number of connections to each peer. Two overlap hashing with receiving. With many peers,
     one to each is enough."""
-    adds_connections: bool = True
-    """A download adds connections where they pay (:mod:`peer.transfer.swarm.widening`)."""
     idle_close_s: float = 20.0
     """A download disconnects from a peer that had nothing to give for this long."""
     retry_min_s: float = 0.25
@@ -152,11 +142,6 @@ class Tuning:
     """The number of requests that a seeder answers at a time on a fast uplink that is saturated."""
     turn_s: float = 0.2
     """The least time that sending one answer may take before a seeder counts it as late."""
-    measures_uplink: bool = True
-    """Whether a seeder adapts ``turns_max`` and ``turn_s`` to its uplink
-    (:mod:`peer.transfer.upload.uplink`)."""
-    lone_peer_skips_queue: bool = True
-    """While all runs go to one peer, its connections do not wait for each other."""
     tell_interval_s: float = 0.05
     """A seeder collects new pieces for this time, and announces them together."""
     open_files_max: int = 128
@@ -166,8 +151,6 @@ class Tuning:
 DEFAULT_TUNING = Tuning()
 
 
-@deprecated.keywords(patience_s="stall_timeout_s")
-@with_former_fields(defaults=DEFAULT_TUNING)
 @dataclass(frozen=True, slots=True)
 class PeerLimits:
     """How one peer serves and fetches. Times, sizes and rates may be given as text, such as
@@ -214,19 +197,5 @@ class PeerLimits:
     idle_timeout_s: float = 120.0
     send_timeout_s: float = 30.0
 
-    former_fields: tuple[tuple[str, Any], ...] = field(default=(), repr=False, kw_only=True)
-    """Internal: the deprecated fields that were given (:mod:`peer.support.former_limits`)."""
-    patience_s = deprecated.attribute("patience_s", "stall_timeout_s")
-
     def __post_init__(self) -> None:
         check_fields(self)
-
-    @property
-    def former(self) -> Former:
-        """Internal: the deprecated fields that were given, by name."""
-        return dict(self.former_fields)
-
-    @property
-    def tuning(self) -> Tuning:
-        """Internal: :data:`DEFAULT_TUNING`, changed by the deprecated fields that were given."""
-        return resolve(self.former, defaults=DEFAULT_TUNING)

@@ -27,7 +27,6 @@ from peer.fetching.calls import content_of, ends_at_close, text_of
 from peer.fetching.cancelling import cancellable
 from peer.fetching.fetcher import Fetcher
 from peer.fetching.left_partials import clear_left_partials
-from peer.fetching.resolver import Resolved
 from peer.fetching.sources import Sources
 from peer.files.missing import NoSuchVersion
 from peer.files.resume import LocalPieces
@@ -46,7 +45,7 @@ from peer.transfer.announce.file_monitor import INTERVAL_S
 from peer.transfer.announce.lease import LEASE_S
 from peer.transfer.announce.other_seeders import COPIES_POLL_S, await_copies
 from peer.transfer.download.downloader import Download, DownloadOptions
-from peer.transfer.download.request import FetchRequest, ResolvedRequest, until
+from peer.transfer.download.request import FetchRequest, Resolved, ResolvedRequest, until
 from tracker_raft.client import TrackerClient
 from tracker_raft.client.references import Reference, check_same, record_of, reference_of
 from tracker_raft.client.tracker_client import AddressesOrCluster, addresses_and_identity, selecting
@@ -84,7 +83,7 @@ if TYPE_CHECKING:
     },
     internal="settings scope trackers host sources fetcher serve unlisted add_pages own_store "
     "open_content index locate resolve_first has is_offline read_origin publish_read "
-    "verified verify_staged verify_earlier default_zone",
+    "verified verify_earlier default_zone",
 )
 @checked_methods
 @managed
@@ -579,7 +578,6 @@ class Peer(FleetCalls, OriginCalls):
         durable: bool = False,
         stall_timeout_s: Duration | None = None,
         deadline_s: Duration | None = None,
-        timeout_s: Duration | None = None,
         cancel: threading.Event | None = None,
         link: bool = False,
         verify: bool = False,
@@ -625,7 +623,6 @@ class Peer(FleetCalls, OriginCalls):
             stall_timeout_s: Fail after this time without progress, such as ``"2m"``. The default is
                 30 seconds.
             deadline_s: Fail after this time in total. None sets no limit.
-            timeout_s: The former name of ``stall_timeout_s``.
             cancel: Set this event from another thread to stop the call.
             link: On a machine with an agent: make read-only hard links to its store instead of
                 copies.
@@ -679,7 +676,7 @@ class Peer(FleetCalls, OriginCalls):
             verify=verify,
             seed=seed,
             delete=delete,
-            stall_timeout_s=in_seconds(timeout_s if stall_timeout_s is None else stall_timeout_s),
+            stall_timeout_s=in_seconds(stall_timeout_s),
             on_start=on_start,
             on_withdrawn=on_withdrawn,
             fresh=fresh,
@@ -793,7 +790,6 @@ class Peer(FleetCalls, OriginCalls):
         offline: bool | None = None,
         stall_timeout_s: Duration | None = None,
         deadline_s: Duration | None = None,
-        timeout_s: Duration | None = None,
         on_close: Callable[[], object] | None = None,
         on_demand: bool = False,
     ) -> VersionFile:
@@ -818,7 +814,6 @@ class Peer(FleetCalls, OriginCalls):
             stall_timeout_s: Fail after this time without progress, also in later reads. The default
                 is 30 seconds.
             deadline_s: Fail if the file is not open after this time. None sets no limit.
-            timeout_s: The former name of ``stall_timeout_s``.
             on_close: A function that is called when the file closes.
             on_demand: Fetch only the pieces that the program reads, and a few ahead of sequential
                 reads.
@@ -848,7 +843,7 @@ class Peer(FleetCalls, OriginCalls):
             text_of(name_or_id),
             DownloadOptions(include, until_s=until(deadline_s)),
             signed_by=signed_by,
-            stall_timeout_s=in_seconds(timeout_s if stall_timeout_s is None else stall_timeout_s),
+            stall_timeout_s=in_seconds(stall_timeout_s),
             fresh=fresh,
             offline=self.is_offline(fresh, offline),
             moves_on=True,

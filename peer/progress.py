@@ -4,12 +4,11 @@ from __future__ import annotations
 
 from collections import Counter, deque
 from collections.abc import Callable, Mapping
-from dataclasses import field, fields, replace
+from dataclasses import field, replace
 from pathlib import Path
 from typing import NamedTuple, Self
 
 from tracker_raft.protocol.commands import ContentId, FileRecord
-from tracker_raft.support import deprecated
 from tracker_raft.support.as_json import AsJson
 from tracker_raft.support.awaiting import AsyncClosing
 from tracker_raft.support.structs import dataclass
@@ -65,14 +64,6 @@ class AgentProgress(Progress):
     bytes_by_peer: tuple[tuple[str, int], ...] = field(default=(), kw_only=True)
     """What each peer has sent so far, for a program that does not wait for the result."""
 
-    def __setstate__(self, state: list[object]) -> None:
-        """The state of release 0.9.0 has only the positional fields."""
-        names = [one.name for one in fields(self)]
-        given = zip(names if len(state) == len(names) else self.__match_args__, state, strict=False)
-        values = {one.name: one.default for one in fields(self)} | dict(given)
-        for name, value in values.items():
-            object.__setattr__(self, name, value)
-
 
 class Seeding(NamedTuple):
     """The service of the files that a fetch has seeded."""
@@ -88,7 +79,6 @@ class _MaySeed(AsyncClosing):
     __slots__ = ("_seeding",)
 
 
-@deprecated.keywords(taken="bytes_by_peer", kept="bytes_resumed")
 @dataclass(frozen=True, slots=True)
 class Fetched(AsJson, _MaySeed):
     """A finished download. If it seeds, :meth:`close` stops that. Also a context manager. Under
@@ -195,9 +185,6 @@ class Fetched(AsJson, _MaySeed):
     def __repr__(self) -> str:
         what = self.content.hex()[:16] if self.record is None else self.record.versioned
         return f"<Fetched {what} at {str(self.path)!r}, {self.bytes} bytes>"
-
-    taken = deprecated.attribute("taken", "bytes_by_peer")
-    kept = deprecated.attribute("kept", "bytes_resumed")
 
 
 def with_seeding(fetched: Fetched, seeding: Seeding | None) -> Fetched:

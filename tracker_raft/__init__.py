@@ -68,14 +68,14 @@ The core imports neither of these, so you can skip them:
 * :mod:`.fleet` has placements, pushes and rollouts.
 * :mod:`.origins` has the names that are bound to a URL.
 
-:mod:`.commands` is a deprecated name. This package never imports ``peer``.
+This package never imports ``peer``.
 ``docs/internals/architecture.md`` follows one write, one fetch and one rollout through the code.
 """
 
 import logging
 from typing import TYPE_CHECKING
 
-from tracker_raft.support import exports, former_modules
+from tracker_raft.support import exports
 from tracker_raft.versions import SOFTWARE
 
 if TYPE_CHECKING:
@@ -107,7 +107,6 @@ if TYPE_CHECKING:
     from tracker_raft.client import Page as Page
     from tracker_raft.client import PartClaim as PartClaim
     from tracker_raft.client import PeerPage as PeerPage
-    from tracker_raft.client import PeerPage as Swarm  # noqa: F401 deprecated
     from tracker_raft.client import Placement as Placement
     from tracker_raft.client import Published as Published
     from tracker_raft.client import Quota as Quota
@@ -243,14 +242,11 @@ else:
             "fleet.protocol.releases": "ReleaseState",
             "settings": "Settings",
         },
-        renamed={"Swarm": "PeerPage"},
         internal="AgentReport Assignment Assignments Committed FetchState HeldCopies "
         "InvitationStream OriginUpdate PartClaim ServerReport Staged Turn TurnStep",
     )
 
 __version__ = SOFTWARE
-
-former_modules.install()
 
 # A program that uses the package decides what becomes of its log.
 logging.getLogger(__name__).addHandler(logging.NullHandler())

@@ -18,7 +18,7 @@ extensions = ["myst_parser", "navigation", "references", "links"]
 
 root_doc = "README"
 include_patterns = ["*.md", "docs/**", "bench/*.md", "tests/defects/README.md"]
-exclude_patterns = [".*", "docs/images.md", "docs/kubernetes.md", "docs/origins.md"]  # signposts
+exclude_patterns = [".*"]
 myst_heading_anchors = 4
 smartquotes = False  # it would turn the hyphens of an option into a dash
 highlight_language = "none"

@@ -105,7 +105,7 @@ class Entries:
         else:
             text = next(filter(None, texts), "")
             entry = directive("attribute", head, text, *self._type_and_value(cls, name, owners))
-        return "" if text.startswith(("Internal", "Deprecated")) else entry
+        return "" if text.startswith("Internal") else entry
 
     def _variable(self, name: str, value: object, meaning: str, module: str, text: str) -> str:
         if typing.get_origin(value) is None:

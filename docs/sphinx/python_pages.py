@@ -57,7 +57,7 @@ def pages() -> dict[str, list[str]]:
     found = defaultdict(list)
     for package in PACKAGES:
         module = import_module(package)
-        for name in sorted({*module.__all__} & {*dir(module)}):  # no deprecated or internal names
+        for name in sorted({*module.__all__} & {*dir(module)}):  # no internal names
             if package != "peer" or home_of(package, name)[0].startswith("peer."):
                 found[_page_of(package, name, getattr(module, name))].append(f"{package}.{name}")
     order = {title: place for place, title in enumerate(WITH_OWN_PAGE)}

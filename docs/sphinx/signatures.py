@@ -79,7 +79,7 @@ def value_text(value: object) -> str:
 
 
 def parameters_text(function: Callable[..., Any], public: Mapping[Home, str]) -> str:
-    """Return the parameters in brackets, without ``self`` and without deprecated keywords."""
+    """Return the parameters in brackets, without ``self``."""
     written = inspect.unwrap(function)
     shown = []
     for one in inspect.signature(written).parameters.values():

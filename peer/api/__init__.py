@@ -182,7 +182,6 @@ def fetch(
     durable: bool = False,
     stall_timeout_s: Duration | None = None,
     deadline_s: Duration | None = None,
-    timeout_s: Duration | None = None,
     cancel: threading.Event | None = None,
     **own: Unpack[PeerSettings],
 ) -> Fetched:
@@ -221,7 +220,6 @@ def fetch(
         stall_timeout_s: Fail after this time without progress, such as ``"2m"``. The default is 30
             seconds.
         deadline_s: Fail after this time in total. None sets no limit.
-        timeout_s: The former name of ``stall_timeout_s``.
         cancel: Set this event from another thread to stop the call.
         **own: Settings of the :class:`Peer`: ``trackers``, ``settings``, ``identity``, ``bind``,
             ``advertise``, ``insecure``, ``zone``, ``up_bytes_s``, ``down_bytes_s``, ``pieces``,
@@ -261,7 +259,6 @@ def fetch(
             durable=durable,
             stall_timeout_s=stall_timeout_s,
             deadline_s=deadline_s,
-            timeout_s=timeout_s,
             cancel=cancel,
         )
 
@@ -276,7 +273,6 @@ def open(  # meant to be used as ``peer.open``
     offline: bool | None = None,
     stall_timeout_s: Duration | None = None,
     deadline_s: Duration | None = None,
-    timeout_s: Duration | None = None,
     on_demand: bool = False,
     **own: Unpack[PeerSettings],
 ) -> VersionFile:
@@ -300,7 +296,6 @@ def open(  # meant to be used as ``peer.open``
         stall_timeout_s: Fail after this time without progress, also in later reads. The default is
             30 seconds.
         deadline_s: Fail if the file is not open after this time. None sets no limit.
-        timeout_s: The former name of ``stall_timeout_s``.
         on_demand: Fetch only the pieces that the program reads, and a few ahead of sequential
             reads.
         **own: Settings of the :class:`Peer`: ``trackers``, ``settings``, ``identity``, ``bind``,
@@ -332,7 +327,6 @@ def open(  # meant to be used as ``peer.open``
             offline=offline,
             stall_timeout_s=stall_timeout_s,
             deadline_s=deadline_s,
-            timeout_s=timeout_s,
             on_close=peer.close,
             on_demand=on_demand,
         )

@@ -21,7 +21,7 @@ from peer.fetching.cancelling import reading_until
 from peer.fetching.destinations import Destinations, kind_of, with_remedy
 from peer.fetching.left_partials import offer_left_partial
 from peer.fetching.moving_on import moving_on
-from peer.fetching.resolver import Resolved, Resolver
+from peer.fetching.resolver import Resolver
 from peer.fetching.seeds import Seeds
 from peer.fetching.sources import NO_LINK, Sources
 from peer.fetching.work import Work
@@ -33,7 +33,7 @@ from peer.files.partial import BeingFetched, PartialChanged
 from peer.files.scanned import Scanned
 from peer.progress import Fetched, with_seeding
 from peer.transfer.download.downloader import Cancelled, NoSource
-from peer.transfer.download.request import FetchRequest, ResolvedRequest
+from peer.transfer.download.request import FetchRequest, Resolved, ResolvedRequest
 from peer.transfer.download.time_limits import for_trackers
 from tracker_raft.errors import BadRequest, LocalError, NotFound
 from tracker_raft.protocol.commands import FileRecord, parse_content_hex

@@ -28,8 +28,7 @@ from peer.fetching import short_ids
 from peer.fetching.hedged import hedged_lookup
 from peer.tasks import Scope
 from peer.trackers import Trackers
-from peer.transfer.download.request import FetchRequest
-from peer.transfer.download.request import Resolved as Resolved  # pickles of 0.4.0 look here
+from peer.transfer.download.request import FetchRequest, Resolved
 from peer.transfer.protocol.replies import checked_record
 from tracker_raft.client.transport.outages import NO_ANSWER, are_reported
 from tracker_raft.client.trust.decision import ANYBODY, Known, signers_of

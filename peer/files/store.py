@@ -783,6 +783,3 @@ class PieceFiles(Movable):
 
     def __repr__(self) -> str:
         return f"<PieceFiles {self.destination} {self.manifest}, {self._have.count} verified>"
-
-
-Store = PieceFiles  # its name up to release 0.6.0

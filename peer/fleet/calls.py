@@ -13,12 +13,12 @@ from typing import TYPE_CHECKING, cast
 import tracker_raft.client
 from peer.fetching.calls import PeerCalls, content_of, ends_at_close
 from peer.fetching.cancelling import cancellable
-from peer.fetching.resolver import Resolved
 from peer.fleet.fetching.bad_releases import has_halted
 from peer.fleet.fetching.host import Host
 from peer.progress import Progress
 from peer.tasks import Cancel
 from peer.tasks.foreign import cancelled_by
+from peer.transfer.download.request import Resolved
 from tracker_raft.client.references import Reference, reference_of
 from tracker_raft.protocol.commands import FileRecord
 from tracker_raft.protocol.meta import Meta
@@ -246,11 +246,6 @@ class FleetCalls(PeerCalls):
     def own_store(self, store: ContentStore) -> None:
         """Make this peer the agent of ``store``. It then ignores the setting ``offline``."""
         self.host.own = store
-
-    def verify_staged(self, record: FileRecord) -> None:
-        """Internal: check the signature of a staged version, as :meth:`verify` does, but record
-        nothing. The library no longer calls this method, which stays because it was released."""
-        self._fetcher.resolver.check_staged(record)
 
     def verify_earlier(self, record: FileRecord, asked: str) -> None:
         """Internal: check the signature of a version that ``asked`` stood for earlier. Unlike

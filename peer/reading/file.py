@@ -140,6 +140,3 @@ class VerifiedFile:
 
     def __exit__(self, *exc_info: object) -> None:
         self.close()
-
-
-Source = FileSource  # its name up to release 0.6.0

@@ -26,6 +26,6 @@ METHODS = {
 
 
 def parameters(function):
-    """Those with an annotation, which leaves out ``self`` and deprecated keywords."""
+    """Those with an annotation, which leaves out ``self``."""
     every = inspect.signature(function).parameters.values()
     return [one for one in every if one.annotation is not one.empty]

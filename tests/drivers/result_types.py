@@ -14,7 +14,7 @@ from tracker_raft.support.member_groups import members_of
 PACKAGES = "peer", "tracker_raft", "tracker_raft.testing", "tracker_raft.testing.linearizability"
 OF_THE_LIBRARY = {"Download": {"run", "cancel", "prefer", "snapshot", "ended", "error"}}
 """The members that a program can use, of each class that mainly serves the library."""
-INTERNAL = {"Operation", "from_wire", "to_wire", "former_fields"}
+INTERNAL = {"Operation", "from_wire", "to_wire"}
 """The classes and members that only the library itself uses."""
 
 

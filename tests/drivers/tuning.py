@@ -4,10 +4,7 @@ from peer.limits import DEFAULT_TUNING
 
 
 def tune(monkeypatch, **numbers):
-    """Change these fields of the default ``Tuning``, which all peers of this process share.
-
-    Unlike a deprecated field of ``PeerLimits``, this switches no rule off.
-    """
+    """Change these fields of the default ``Tuning``, which all peers of this process share."""
     for name, value in numbers.items():
         assert name in vars(DEFAULT_TUNING), f"Tuning has no field {name}"
         monkeypatch.setitem(vars(DEFAULT_TUNING), name, value)

@@ -5,10 +5,10 @@ say what each version does. A recorded story never changes; a new rule gets a ne
 """
 
 from machine_driver import Driver, content, join, publish
-from tracker_raft.protocol.copies import ready_mark  # earlier releases know only this path
 
 from tracker_raft.config import MachineLimits
 from tracker_raft.errors import NotFound, P2PError
+from tracker_raft.fleet.protocol.copies import ready_mark
 from tracker_raft.machine import TrackerMachine
 from tracker_raft.protocol import commands as ops
 from tracker_raft.protocol.entries import pack_entry, pack_operation

@@ -75,8 +75,6 @@ def test_who_follows_a_tag_gets_what_it_means_and_nothing_else(own_machine: Path
                 "versions_kept": 2,
                 "unseeded_after_s": 0.0,
                 "remove_unseeded_after_s": 3600.0,
-                "unsourced_after_s": 0,
-                "remove_unsourced_after_s": 3600.0,
             }
             assert run("retention", "--no-versions").exit_code == 0
             assert client.retention().versions_kept == 0

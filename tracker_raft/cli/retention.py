@@ -57,8 +57,6 @@ AFTER = Duration(1, UNSEEDED_MAX_MS // 1000, or_zero=True)
     help="Remove versions that no peer has served for this time, except those that always stay; "
     "0: never.",
 )
-@click.option("--unsourced-after", type=AFTER, hidden=True)
-@click.option("--remove-unsourced-after", type=AFTER, hidden=True)
 @trackers_option
 @json_option
 def retention(
@@ -66,8 +64,6 @@ def retention(
     no_versions: bool,
     unseeded_after_s: float | None,
     remove_unseeded_after_s: float | None,
-    unsourced_after: float | None,
-    remove_unsourced_after: float | None,
     trackers: str | None,
     as_json: bool,
 ) -> None:
@@ -75,10 +71,8 @@ def retention(
         raise click.UsageError("--versions and --no-versions cannot be combined")
     wanted: dict[str, Any] = {
         "versions_kept": 0 if no_versions else versions,
-        "unseeded_after_s": _either("--unseeded-after", unseeded_after_s, unsourced_after),
-        "remove_unseeded_after_s": _either(
-            "--remove-unseeded-after", remove_unseeded_after_s, remove_unsourced_after
-        ),
+        "unseeded_after_s": unseeded_after_s,
+        "remove_unseeded_after_s": remove_unseeded_after_s,
     }
     with TrackerClient(settings=cluster_meant(trackers)) as client:
         if all(value is None for value in wanted.values()):
@@ -86,10 +80,10 @@ def retention(
         else:
             kept = client.set_retention(**wanted)
     if as_json:
-        policy = asdict(kept)  # older scripts read the keys under their former names
+        policy = asdict(kept)
         if not (kept.dropped or kept.drops_more):
             del policy["dropped"], policy["drops_more"]
-        emit_json(policy | {_former(key): value for key, value in policy.items()})
+        emit_json(policy)
         return
     most = f"the newest {kept.versions_kept} of each name, and tagged ones"
     echo(f"versions  {most if kept.versions_kept else f'up to {VERSIONS_KEPT_MAX} of each name'}")
@@ -99,20 +93,6 @@ def retention(
         echo(f"dropped   {', '.join(kept.dropped)}")
     if kept.drops_more:
         echo("dropping  old versions of further names; 'p2p-cluster watch' shows them")
-
-
-def _former(name: str) -> str:
-    return name.replace("unseeded", "unsourced")
-
-
-def _either(option: str, value: float | None, former: float | None) -> float | None:
-    """The value of ``option``, given under its present or its former name."""
-    if former is None:
-        return value
-    if value is not None:
-        raise click.UsageError(f"{_former(option)} is the former name of {option}; give only one")
-    echo(f"warning: {_former(option)} is deprecated; use {option}", err=True)
-    return former
 
 
 def _after(done: str, seconds: float) -> str:

@@ -96,5 +96,4 @@ else:
             "tracker_status": "TrackerStatus",
             "calls.watch": "Watch",
         },
-        renamed={"Swarm": "PeerPage"},
     )

@@ -3,11 +3,8 @@
 from __future__ import annotations
 
 from dataclasses import field
-from typing import TYPE_CHECKING
 
 from tracker_raft.client.decoding import check_bytes, sent_as
-from tracker_raft.client.page_results import Page as Page
-from tracker_raft.client.page_results import PeerPage as PeerPage
 from tracker_raft.protocol.commands import (
     AccessRole,
     FileRecord,
@@ -15,9 +12,7 @@ from tracker_raft.protocol.commands import (
     RequestState,
     check_key,
 )
-from tracker_raft.support import deprecated
 from tracker_raft.support.as_json import AsJson
-from tracker_raft.support.former_modules import moved_names
 from tracker_raft.support.structs import dataclass
 
 
@@ -53,9 +48,6 @@ class Tagged(AsJson):
     changed: bool
 
 
-@deprecated.keywords(
-    unsourced_after_s="unseeded_after_s", remove_unsourced_after_s="remove_unseeded_after_s"
-)
 @dataclass(frozen=True, slots=True)
 class RetentionPolicy(AsJson):
     """Which versions the cluster keeps, and for how long.
@@ -80,11 +72,6 @@ class RetentionPolicy(AsJson):
     )
     dropped: tuple[str, ...] = field(default=(), compare=False)
     drops_more: bool = field(default=False, compare=False, metadata=sent_as("more", read=bool))
-
-    unsourced_after_s = deprecated.attribute("unsourced_after_s", "unseeded_after_s")
-    remove_unsourced_after_s = deprecated.attribute(
-        "remove_unsourced_after_s", "remove_unseeded_after_s"
-    )
 
 
 def _token_digits(value: object) -> str:
@@ -303,7 +290,3 @@ class OpenJoinLine(AsJson):
     uses: int
     left_s: float = field(metadata=sent_as("ttl_ms"))
     maker: str = ""
-
-
-if not TYPE_CHECKING:
-    __getattr__ = moved_names(__name__)

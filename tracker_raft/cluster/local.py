@@ -11,7 +11,6 @@
 
 from __future__ import annotations
 
-import functools
 import os
 import signal
 import weakref
@@ -39,7 +38,6 @@ from tracker_raft.cluster.temporary import TemporaryDirectory
 from tracker_raft.errors import BadRequest, LocalError, NotFound, P2PError
 from tracker_raft.identity.credentials import Credentials
 from tracker_raft.identity.signer_trust import SignerTrust
-from tracker_raft.support import deprecated
 from tracker_raft.support.arguments import (
     Duration,
     checked_methods,
@@ -65,19 +63,6 @@ def _forked() -> None:
 
 
 os.register_at_fork(after_in_child=_forked)
-
-
-def _timeout_s_too[**P, R](function: Callable[P, R]) -> Callable[P, R]:
-    """Decorate a method so that it also accepts ``timeout_s``, the name of ``deadline_s`` in
-    release 0.1."""
-
-    @functools.wraps(function)
-    def call(*arguments: P.args, **named: P.kwargs) -> R:
-        if "timeout_s" in named:
-            named["deadline_s"] = named.pop("timeout_s")
-        return function(*arguments, **named)
-
-    return call
 
 
 def _directory(data_dir: Path | str) -> Path:
@@ -127,14 +112,9 @@ class Cluster:
         self,
         group: NodeGroup | None = None,
         temporary: TemporaryDirectory | None = None,
-        *,
-        crew: NodeGroup | None = None,
     ) -> None:
         """Wrap a group of nodes, without starting any. Callers use :meth:`up` or :meth:`attach`
         instead."""
-        if crew is not None:
-            deprecated.warn("Cluster(crew=)", "group=")
-            group = crew
         if group is None:
             raise TypeError("use Cluster.up() or Cluster.attach() to make a Cluster")
         self._group = group
@@ -147,7 +127,6 @@ class Cluster:
     # -- making one -------------------------------------------------------------------------------
 
     @classmethod
-    @_timeout_s_too
     def up(
         cls,
         nodes: int = 3,
@@ -323,7 +302,6 @@ class Cluster:
         """
         return status.to_json(self.reports())
 
-    @_timeout_s_too
     def leader(self, deadline_s: Duration = 10.0) -> str:
         """Wait until a majority follows one tracker.
 
@@ -384,7 +362,6 @@ class Cluster:
             return targets.follower_of(self.leader(), self.reports())
         return self._own_leader() if own else self.leader()
 
-    @_timeout_s_too
     def wait_ready(self, deadline_s: Duration = 30.0) -> str:
         """Wait until every running tracker knows the leader. Paused trackers do not count.
 
@@ -428,7 +405,6 @@ class Cluster:
         with self._group.client(self.endpoints) as client:
             return client.transfer_leadership(to, deadline_s=deadline_s)
 
-    @_timeout_s_too
     def add_node(
         self,
         node: str | None = None,
@@ -448,7 +424,6 @@ class Cluster:
         self._members_changed()
         return added
 
-    @_timeout_s_too
     def remove_node(
         self,
         node: str,
@@ -469,7 +444,6 @@ class Cluster:
         self._members_changed()
         return node
 
-    @_timeout_s_too
     def replace_node(
         self,
         node: str,
@@ -586,7 +560,6 @@ class Cluster:
         self._processes.terminate([node], grace_s)
         return node
 
-    @_timeout_s_too
     def restart(
         self, node: str, wait: bool = True, deadline_s: Duration = RESTART_TIMEOUT_S
     ) -> str:

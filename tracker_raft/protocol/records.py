@@ -30,7 +30,6 @@ from tracker_raft.protocol.fields import (
 )
 from tracker_raft.protocol.meta import LIVE_KEY, NO_META, ORIGIN_KEY, checked_meta, without_origin
 from tracker_raft.protocol.signatures import check_signature
-from tracker_raft.support import deprecated
 from tracker_raft.support.as_json import AsJson, HexBytes, json_ready
 from tracker_raft.support.structs import dataclass
 
@@ -43,7 +42,6 @@ PUBLISHED_MS_MAX = 253_402_300_799_999
 """The latest time of publication: the end of the year 9999, the last one that ``datetime`` has."""
 
 
-@deprecated.keywords(unsourced_ms="unseeded_ms")
 @dataclass(frozen=True, slots=True)
 class FileRecord(AsJson):
     """The trackers' record of one version: what it holds, who published it and when, and why.
@@ -57,10 +55,8 @@ class FileRecord(AsJson):
         size: The size of all files of the version together, in bytes.
         manifest_bytes: The size of the encoded manifest, in bytes.
         piece_bytes: The size of a piece, in bytes.
-        owner: The text that the publisher gave as the deprecated ``owner``. It is usually empty,
-            and grants nothing.
-        group: The text that the publisher gave as the deprecated ``group``. It is usually empty,
-            and grants nothing.
+        owner: A text that some early versions have stored. It is usually empty, and grants nothing.
+        group: A second text like ``owner``.
         tags: All tags of the name, each with its version. Empty in the results of a look-up by
             content.
         unseeded_ms: For how many milliseconds no peer has served this content. It is 0 until the
@@ -98,8 +94,6 @@ class FileRecord(AsJson):
     publisher: str = ""
     meta: Mapping[str, str] = NO_META
     origin_note: str = ""
-
-    unsourced_ms = deprecated.attribute("unsourced_ms", "unseeded_ms")
 
     @property
     def origin(self) -> str:

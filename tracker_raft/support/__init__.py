@@ -8,7 +8,7 @@ These packages reach the outside:
 * :mod:`.system` handles signals, streams, descriptors and durable files.
 * :mod:`.output` prints what commands and logs show.
 
-These modules keep the public API strict and compatible:
+These modules keep the public API strict:
 
 * :mod:`.arguments` checks the arguments of a call, and :mod:`.unused` warns about an ignored
   result.
@@ -16,7 +16,6 @@ These modules keep the public API strict and compatible:
   :mod:`.address` parses addresses, :mod:`.labels` parses labels, and :mod:`.checks` checks text.
 * :mod:`.exports` imports a public name at its first use, and :mod:`.late_members` a method.
 * :mod:`.member_groups` sorts the members of a class by task, for ``help()`` and the reference.
-* :mod:`.deprecated` keeps former names working, and :mod:`.former_modules` former module paths.
 * :mod:`.as_json` turns results into JSON.
 * :mod:`.awaiting` lets asyncio await the blocking calls, and :mod:`.async_wrappers` builds the
   asynchronous classes from the blocking ones.

@@ -39,7 +39,6 @@ from typing import (
 )
 
 from tracker_raft.errors import BadArgument, BadRequest, P2PError
-from tracker_raft.support import deprecated
 from tracker_raft.support.checks import brief
 from tracker_raft.support.labels import join_labels
 from tracker_raft.support.values import rate_of, seconds_of, size_of, text_of
@@ -324,9 +323,6 @@ def _read(form: _Form, name: str, value: object) -> Any:
     try:
         return form.read(value)
     except _Mismatch as mismatch:
-        if value is None and form is _FORMS[bool]:  # released programs may pass it
-            deprecated.warn(f"{name}=None", f"{name}=False", stacklevel=1)
-            return False
         found = str(mismatch) or _shown(value)
         raise BadArgument(f"{name} is {found}, expected {form.expected}") from None
     except BadRequest as error:
@@ -349,8 +345,7 @@ class _Forms(dict[str, _Form]):
             if name not in owner.__annotations__:
                 raise BadArgument(f"{self._owner.__name__}() has no argument {name!r}")
         if (annotation := owner.__annotations__.get(name)) is None:
-            # A deprecated keyword, or one that the function itself refuses.
-            hint: object = float | None if name.endswith("_s") else Any
+            hint: object = Any  # the function itself refuses an unknown keyword
         else:
             try:
                 hint = _hint(annotation, owner.__module__)

@@ -28,18 +28,16 @@ def _full_name(module: str, package: str) -> str:
 def attach(
     package: str,
     names: Mapping[str, str],
-    renamed: Mapping[str, str] | None = None,
     internal: str = "",
 ) -> tuple[Callable[[str], Any], Callable[[], list[str]], list[str]]:
     """Return the ``__getattr__``, ``__dir__`` and ``__all__`` that let ``package`` import each
     public name at its first use.
 
     ``names`` maps each module to its public names, divided by spaces. A module outside the package
-    has its full name. ``renamed`` gives the successor of each deprecated name. ``internal`` has the
+    has its full name. ``internal`` has the
     names that only agents and peers need. They can be imported, but ``dir()``, ``help()`` and the
     reference leave them out.
     """
-    successors = renamed or {}
     module_of = {name: module for module, held in names.items() for name in held.split()}
 
     def get(name: str) -> Any:
@@ -50,13 +48,6 @@ def attach(
                 value = getattr(import_module(_full_name(module_of[name], package)), name)
             setattr(sys.modules[package], name, value)
             return value
-        if name in successors:
-            # ``import *`` fetches every name: warn only code that mentions this one.
-            if name in sys._getframe(1).f_code.co_names:
-                from tracker_raft.support.deprecated import warn
-
-                warn(f"{package}.{name}", successors[name])
-            return get(successors[name])
         if not name.startswith("_"):
             try:
                 return import_module(f"{package}.{name}")
@@ -68,4 +59,4 @@ def attach(
     def listed() -> list[str]:
         return sorted({*vars(sys.modules[package]), *module_of} - {*internal.split()})
 
-    return get, listed, sorted({*module_of, *successors})
+    return get, listed, sorted(module_of)

@@ -7,17 +7,31 @@ awaited. It comes when the result is collected, or when the program ends.
 from __future__ import annotations
 
 import functools
+import sys
 import warnings
 import weakref
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
-from types import TracebackType
+from types import FrameType, TracebackType
 from typing import Any, NoReturn, TypeVar
-
-from tracker_raft.support.deprecated import caller
 
 T = TypeVar("T")
 Function = TypeVar("Function", bound=Callable[..., Any])
+_WRAPPERS = (
+    __name__,
+    "tracker_raft.support.arguments",
+    "tracker_raft.support.async_wrappers",
+    "peer.support.lifetime",
+)
+
+
+def _caller(depth: int) -> FrameType:
+    """The frame ``depth`` calls above the calling function, or the next one outside the wrappers of
+    the public API."""
+    frame, level = sys._getframe(1), 1
+    while frame.f_back and (level <= depth or frame.f_globals.get("__name__") in _WRAPPERS):
+        frame, level = frame.f_back, level + 1
+    return frame
 
 
 class Reminder:
@@ -29,7 +43,7 @@ class Reminder:
 
     def __init__(self, text: str, depth: int = 1) -> None:
         self.text = text
-        frame, _ = caller(depth + 1)
+        frame = _caller(depth + 1)
         where = frame.f_code.co_filename, frame.f_lineno, frame.f_globals.get("__name__", "?")
         self._warning = weakref.finalize(self, _warn, text, *where)
 

@@ -1,11 +1,11 @@
-{{/* What guards.yaml and the objects that it guards share. Values reused from 0.5.0 may lack these. */}}
+{{/* What guards.yaml and the objects that it guards share. */}}
 
 {{- define "p2p.replicas" -}}
-{{- .Values.trackers.replicas | default 3 | int }}
+{{- .Values.trackers.replicas | int }}
 {{- end }}
 
 {{- define "p2p.claimName" -}}
-{{- .Values.claimName | default "p2p-models" }}
+{{- .Values.claimName }}
 {{- end }}
 
 {{- define "p2p.ociPort" -}}
@@ -20,7 +20,7 @@
 
 {{/* Not empty if a key of clusterWide is on. Takes the root and the key. */}}
 {{- define "p2p.clusterWide" -}}
-{{- if dig (last .) true ((first .).Values.clusterWide | default dict) }}on{{ end }}
+{{- if get (first .).Values.clusterWide (last .) }}on{{ end }}
 {{- end }}
 
 {{/* The volumes that the keepers free, as a JSON list. */}}

@@ -42,7 +42,7 @@ p2p-tracker.$(NAMESPACE).svc{{ with .Values.clusterDomain }}.{{ . }}{{ end }}
 {{- toJson $all }}
 {{- end }}
 
-{{/* The values of the mirror of images; empty if it is off. An upgrade may reuse values without it. */}}
+{{/* The values of the mirror of images; empty if it is off. */}}
 {{- define "p2p.oci" -}}
 {{- $oci := .Values.gateways.oci | default dict }}
 {{- toJson (ternary $oci dict (eq $oci.enabled true)) }}

@@ -1,7 +1,6 @@
 {{/*
 The values that most charts have: labels, accounts, security contexts, volumes and affinity.
-A component is "trackers", "agents" or "backup". After 'helm upgrade --reuse-values' from 0.5.0,
-any of these values may be missing.
+A component is "trackers", "agents" or "backup".
 */}}
 
 {{/* The labels of an object, as JSON. Takes the root, then maps; an earlier one wins. */}}
@@ -49,20 +48,11 @@ any of these values may be missing.
 
 {{/*
 A component's podSecurityContext or securityContext, as JSON. Takes the root, the component and
-that key. Helm drops a value that is null, so only the lack of "enabled" tells that the values are
-those of 0.5.0, whose pods must stay confined.
+that key.
 */}}
 {{- define "p2p.security" -}}
 {{- $root := first . }}{{ $component := index . 1 }}{{ $key := last . }}
 {{- $all := dict }}
-{{- if not (hasKey $root.Values "enabled") }}
-{{- if eq $key "securityContext" }}
-{{- $all = dict "allowPrivilegeEscalation" false "readOnlyRootFilesystem" true "capabilities" (dict "drop" (list "ALL")) }}
-{{- else }}
-{{- $all = dict "runAsNonRoot" true "runAsUser" 10001 "runAsGroup" 10001 "seccompProfile" (dict "type" "RuntimeDefault") }}
-{{- if eq $component "trackers" }}{{ $all = merge $all (dict "fsGroup" 10001 "fsGroupChangePolicy" "OnRootMismatch") }}{{ end }}
-{{- end }}
-{{- end }}
 {{- range $name, $value := get (get $root.Values $component) $key | default dict }}
 {{- if kindIs "invalid" $value }}{{ $_ := unset $all $name }}{{ else }}{{ $_ := set $all $name $value }}{{ end }}
 {{- end }}

@@ -17,7 +17,6 @@ from peer.progress import Fetched
 from tracker_raft.protocol.commands import AgentReport, FileRecord
 
 if TYPE_CHECKING:
-    from peer.fetching.resolver import Resolved
     from peer.fleet.agent.fetches import ContentFetch
     from peer.fleet.fetching.host import Host
     from peer.fleet.store import ContentStore
@@ -25,6 +24,7 @@ if TYPE_CHECKING:
     from peer.tasks import Cancel, Scope
     from peer.trackers import Trackers
     from peer.transfer.download.downloader import Download
+    from peer.transfer.download.request import Resolved
     from tracker_raft.config import Address
 
 

@@ -416,6 +416,3 @@ def _rate(running: Running, moment: Progress) -> int:
     if moment.phase != "fetching" or running.silent_s < BEAT_S:
         return max(round(moment.rate_bytes_s), WORKS)
     return round(moment.rate_bytes_s) if math.isinf(running.silent_s) else 0
-
-
-Plan = PassPlan  # its name up to release 0.6.0

@@ -36,11 +36,4 @@ from typing import Any
 from peer.fleet.pushing.request import NotPushed, NotRolledOut, Pushed, PushRequest
 from peer.fleet.pushing.run import Push
 
-__all__ = ["NotPushed", "NotRolledOut", "Push", "PushRequest", "Pushed", "push"]
-
-
-def __getattr__(name: str) -> Any:
-    """Keep ``peer.pushing.push``, the released path of :func:`peer.push`."""
-    if name != "push":
-        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    return import_module("peer").push
+__all__ = ["NotPushed", "NotRolledOut", "Push", "PushRequest", "Pushed"]

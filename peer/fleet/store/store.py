@@ -8,7 +8,7 @@ from __future__ import annotations
 import logging
 import os
 import threading
-from collections.abc import Callable, Collection, Container, Generator, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Container, Generator, Iterable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
 from typing import Final
@@ -22,7 +22,6 @@ from peer.fleet.store.bases import Bases
 from peer.fleet.store.catalog import Catalog, Snapshot
 from peer.fleet.store.changes import Changes
 from peer.fleet.store.consent import CopyGuard
-from peer.fleet.store.copying import CopyProgress, copy_out
 from peer.fleet.store.disk import DISK, Disk
 from peer.fleet.store.integrity import Integrity
 from peer.fleet.store.inventory import Inventory, StoredContent
@@ -33,7 +32,7 @@ from peer.fleet.store.reasons import HostFacts, latest_of
 from peer.fleet.store.refusal import NoRoom
 from peer.fleet.store.reserve import Reserve, reserve_of
 from peer.fleet.store.room import FOR_ROOM, Collected, Occasion, Room
-from peer.reading.checked_file import DamagedFile, PublishedFile
+from peer.reading.checked_file import PublishedFile
 from tracker_raft.errors import LocalError, NotFound
 from tracker_raft.protocol.reasons import Pressure, Reason
 
@@ -268,41 +267,6 @@ class ContentStore:
         except OSError as error:  # reading needs no write
             _log.info("the use of %s was not recorded: %s", entry.path, error)
         self._catalog.note([entry.content])
-
-    def copy_to(
-        self,
-        content: bytes,
-        destination: Path,
-        *,
-        include: Sequence[str] = (),
-        update: bool = False,
-        link: bool = False,
-        durable: bool = False,
-        progress: CopyProgress | None = None,
-    ) -> None:
-        """Create a content at ``destination``. Its files are reflinks where the file system
-        supports them, and otherwise copies. With ``link`` they are read-only hard links. The other
-        arguments are those of :meth:`peer.node.Peer.fetch`.
-
-        Raises :class:`NotFound`, :class:`BadRequest`, :class:`LocalError`, and :class:`DamagedFile`
-        for a file that is out of use from now on; then the destination is as it was.
-
-        The library does not call this method, which stays because it was released.
-        """
-        with self.hold(content) as scanned:
-            try:
-                copy_out(
-                    scanned,
-                    destination,
-                    include=include,
-                    update=update,
-                    link=link,
-                    durable=durable,
-                    progress=progress,
-                )
-            except DamagedFile as damage:
-                self.check([damage.file])
-                raise
 
     def _unknown(self, content: bytes) -> NotFound:
         return NotFound(f"content {content.hex()} is not in the store {self.directory}")

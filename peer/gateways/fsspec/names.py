@@ -12,7 +12,6 @@ from functools import partial
 from typing import Any, Final, NamedTuple
 
 from peer.content.tree import FileTree, is_one_file
-from peer.fetching.resolver import Resolved
 from peer.fleet.loads import LOADS
 from peer.fleet.own_changes import is_outdated, last_push, moment
 from peer.gateways.fsspec.scans import Scans
@@ -21,6 +20,7 @@ from peer.gateways.polls import Ask
 from peer.gateways.references import meanings
 from peer.node import Peer, opener_of
 from peer.origins.source import first_bound
+from peer.transfer.download.request import Resolved
 from tracker_raft.errors import BadRequest, NotFound, P2PError
 from tracker_raft.protocol.commands import FileRecord, parse_content_hex
 from tracker_raft.support.bounded import drop_oldest
@@ -318,6 +318,3 @@ class Names:
 
 def _prefix(name: str) -> Info:
     return {"name": name, "size": 0, "type": "directory"}
-
-
-Place = VersionEntry  # its name up to release 0.6.0

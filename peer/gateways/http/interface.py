@@ -31,7 +31,6 @@ from functools import partial
 from typing import Any, Final, TypeVar
 
 from peer.content.manifest import Manifest
-from peer.fetching.resolver import Resolved
 from peer.fleet.agent.bound import BoundNames, BoundRead
 from peer.fleet.agent.fetches import Fetches
 from peer.fleet.agent_socket import events
@@ -45,6 +44,7 @@ from peer.node import Peer
 from peer.origins.fetching import Read
 from peer.reading.index import listing_of
 from peer.tasks import Scope, result_of
+from peer.transfer.download.request import Resolved
 from tracker_raft.errors import BadRequest, Forbidden, NotFound, P2PError, Unavailable, Unsupported
 from tracker_raft.protocol.commands import parse_content_hex
 from tracker_raft.support.http.connection import HttpConnection

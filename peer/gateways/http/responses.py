@@ -9,10 +9,10 @@ from dataclasses import replace
 from functools import partial
 from typing import Final, Protocol, TypeVar
 
-from peer.fetching.resolver import Resolved
 from peer.gateways.http.conditions import Outcome, evaluate
 from peer.support.boundary import BOUNDARY
 from peer.tasks import Pool, Scope
+from peer.transfer.download.request import Resolved
 from tracker_raft.errors import (
     BadRequest,
     Forbidden,

@@ -11,7 +11,6 @@ from dataclasses import replace
 from typing import Final
 
 from peer.content.tree import FileTree
-from peer.fetching.resolver import Resolved
 from peer.fleet.store.files import file_keys
 from peer.gateways.hub.digests import OwnFile
 from peer.gateways.hub.listing import COMMIT, HubRefusal, Repo, Revision, Tree
@@ -19,6 +18,7 @@ from peer.gateways.hub.namespaces import may_be_own
 from peer.gateways.pull_through.answers import Answers
 from peer.gateways.reader import AgentReader
 from peer.node import Peer
+from peer.transfer.download.request import Resolved
 from tracker_raft.errors import BadRequest, NotFound, P2PError, Refused, Unavailable
 from tracker_raft.protocol.commands import check_name
 from tracker_raft.support.output.hints import quoted_command

@@ -201,6 +201,3 @@ class Preheat:
                 return
             self._contents[name] |= contents
         self._wakeups.reconciler.set()
-
-
-Source = BlobLister  # its name up to release 0.6.0

@@ -14,7 +14,6 @@ from contextlib import suppress
 from typing import Final, NamedTuple
 
 from peer.content.tree import is_one_file
-from peer.fetching.resolver import Resolved
 from peer.gateways.access import Access
 from peer.gateways.holds import Hold, Holds, VersionGone, is_dropped, is_freed
 from peer.gateways.polls import Ask
@@ -26,6 +25,7 @@ from peer.gateways.s3.manifests import Manifests
 from peer.reading.index import Index
 from peer.trackers import Trackers
 from peer.transfer.download.downloader import NoSource
+from peer.transfer.download.request import Resolved
 from tracker_raft.errors import BadRequest, Forbidden, NotFound, Unavailable
 from tracker_raft.protocol.commands import FileRecord, parse_content_hex
 from tracker_raft.protocol.fields import NAME_BYTES_MAX, check_text
@@ -323,6 +323,3 @@ class Bucket:
             past = after[: after.find("/", len(prefix)) + 1] + _LAST
             if past != _LAST and len(past.encode()) <= NAME_BYTES_MAX and self._may_read(after):
                 after = max(after, past)
-
-
-Place = ResolvedKey  # its name up to release 0.6.0

@@ -215,6 +215,3 @@ def advertised(advertise: str | None, listening: Address) -> Address:
 def local_address(listening: Address) -> Address:
     """Return the address at which other processes of this machine reach ``listening``."""
     return Address(loopback(), listening.port) if is_wildcard(listening.host) else listening
-
-
-Place = ListenAddress  # its name up to release 0.6.0

@@ -35,27 +35,8 @@ from tracker_raft.protocol.commands import (
     split_reference,
 )
 from tracker_raft.protocol.meta import given_meta, meta_text
-from tracker_raft.support import deprecated
 from tracker_raft.support.awaiting import AsyncClosing
 from tracker_raft.support.structs import dataclass
-
-
-class _SharedContent(ContentId):
-    """A content id that also equals its hexadecimal text, because ``Shared.content`` once was
-    text."""
-
-    __slots__ = ()
-    __hash__ = ContentId.__hash__
-
-    def __eq__(self, other: object) -> bool:
-        return self._is_text(other) if isinstance(other, str) else super().__eq__(other)
-
-    def __ne__(self, other: object) -> bool:
-        return not self._is_text(other) if isinstance(other, str) else super().__ne__(other)
-
-    def _is_text(self, text: str) -> bool:
-        deprecated.warn("comparing Shared.content with text", "str(shared.content)", 3)
-        return text == self.hex()
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,7 +67,7 @@ class Shared(AsyncClosing):
     @property
     def content(self) -> ContentId:
         """The id of the shared content. ``str()`` gives it as 64 hexadecimal digits."""
-        return _SharedContent(self.record.content)
+        return self.record.content
 
     @property
     def version(self) -> int:

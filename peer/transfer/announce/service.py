@@ -20,7 +20,7 @@ from peer.content.ranges import Ranges
 from peer.files.open_files import OpenFiles
 from peer.files.scanned import Scanned
 from peer.files.shared_files import Content, LosingFiles, MovingFiles, SharedFiles
-from peer.limits import PeerLimits
+from peer.limits import DEFAULT_TUNING, PeerLimits
 from peer.tasks import Scope, interrupted_by
 from peer.trackers import Trackers, serve_all_users
 from peer.transfer.announce.equal_copies import combined
@@ -132,7 +132,7 @@ class SharingService:
         self.contents: dict[bytes, Content] = {}
         self._holds: dict[bytes, dict[Hashable, _Hold]] = {}
         self._holding = threading.RLock()
-        self._open_files = OpenFiles(limits.tuning.open_files_max)
+        self._open_files = OpenFiles(DEFAULT_TUNING.open_files_max)
         self._lock = threading.Lock()
         self._running: RunningService | None = None
         self._invited: InvitationListener | None = None

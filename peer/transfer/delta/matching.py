@@ -193,6 +193,3 @@ class _Blocks:
 
 def _read_block(read: Read, number: int) -> memoryview:
     return memoryview(read(number * BLOCK_BYTES, BLOCK_BYTES))
-
-
-Plan = PiecePlan  # its name up to release 0.6.0

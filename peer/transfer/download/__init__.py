@@ -21,10 +21,8 @@ through a :class:`.interfaces.PieceSource` or a :class:`.downloader.FallbackSour
 * :mod:`.missing_files` names the files that no peer has.
 * :mod:`.partial_service` serves the pieces that have arrived to other peers.
 * :mod:`.arriving` lets a program read a file while it arrives.
-* :mod:`.name_watch` notices that a name means another version. :mod:`.latest_version` keeps a
-  released iterator working on top of it.
+* :mod:`.name_watch` notices that a name means another version.
 * :mod:`.time_limits` divides one timeout among the steps of a fetch.
 * :mod:`.task` says what a connection needs of its download, and :mod:`.interfaces` what a download
   needs of the trackers and the seeder.
-* :mod:`.former_arguments` keeps the deprecated arguments of a download working.
 """

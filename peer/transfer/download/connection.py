@@ -177,7 +177,7 @@ class BorrowedConnection:
         return self._first_requests(link) if self._is_far(link) and not self._task.stopped else b""
 
     def _is_far(self, link: PeerConnection) -> bool:
-        return not link.stays_here and distance(link.round_trip_s, self._task.swarm.tuning) > 1
+        return not link.stays_here and distance(link.round_trip_s) > 1
 
     def _first_requests(self, link: PeerConnection) -> bytes:
         """Encode the request for the peer's pieces. That for the manifest comes before it, because
@@ -218,7 +218,7 @@ class BorrowedConnection:
         result = messages.parse_reply(self._number, reply)
         if not self.stays_here:  # there, a late answer only shows a busy machine
             link.round_trip_s = min(link.round_trip_s, took_s)
-            self.distance = distance(link.round_trip_s, self._task.swarm.tuning)
+            self.distance = distance(link.round_trip_s)
         greeting = self._greeting(messages.parse_have(result, self._task.pieces_max))
         self._is_clean = True
         return greeting

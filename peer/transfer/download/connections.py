@@ -122,7 +122,7 @@ class DownloadConnections:
     def _widen(self, entry: Entry, usual: int, peers: int, now_s: float) -> int:
         """Return how many connections to keep to a connected peer now."""
         swarm, store = self._task.swarm, self._task.store
-        if store is None or usual == 1 or not swarm.tuning.adds_connections or swarm.in_crowd:
+        if store is None or usual == 1 or swarm.in_crowd:
             self._widenings.pop(entry.peer, None)
             swarm.widened(entry.peer, 0)
             return usual

@@ -45,7 +45,7 @@ from peer.files.resume import LocalPieces, RepairablePieces, manifest_to_repair
 from peer.files.scanned import Scanned
 from peer.files.store import PieceFiles
 from peer.files.writeback import STEP_BYTES, write_back
-from peer.limits import PeerLimits
+from peer.limits import DEFAULT_TUNING, PeerLimits
 from peer.progress import AgentProgress, Fetched, Progress, RateMeter
 from peer.support.counters import DownloadCounts, FetchCounters
 from peer.tasks import Cancel, Scope
@@ -53,7 +53,6 @@ from peer.tasks.scope import Closing
 from peer.transfer.download.arriving import Demand
 from peer.transfer.download.connections import DownloadConnections
 from peer.transfer.download.equal_pieces import Copies
-from peer.transfer.download.former_arguments import takes_former_arguments
 from peer.transfer.download.interfaces import PieceSource, TrackerView
 from peer.transfer.download.neighbours import Neighbours
 from peer.transfer.download.partial_service import PartialService
@@ -77,7 +76,6 @@ from peer.transfer.swarm.zone_order import NO_SELECTION, selection_of
 from tracker_raft.errors import BadRequest, Busy, P2PError, Unavailable
 from tracker_raft.protocol import failure_phrases
 from tracker_raft.protocol.commands import ContentId, PeerRecord
-from tracker_raft.support import deprecated
 from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system.late_imports import LATE_IMPORT
@@ -233,7 +231,6 @@ class Download:
     _manifest_alone: Manifest | None = None
     """The manifest, if the caller needs no piece and the download has therefore ended."""
 
-    @takes_former_arguments(DownloadOptions)
     def __init__(
         self,
         content: bytes,
@@ -279,7 +276,7 @@ class Download:
         self.swarm = Swarm(
             chance,
             sequential=options.sequential,
-            tuning=limits.tuning,
+            tuning=DEFAULT_TUNING,
             crossing=Crossing(ZONE_PART * limits.stall_timeout_s),
         )
         self._held = HeldPieces()
@@ -328,12 +325,6 @@ class Download:
     def rereads(self) -> bool:
         """Whether this host or another one reads the version at its origin again."""
         return self.last_resort is not None and self.last_resort.works
-
-    @property
-    def served_at(self) -> tuple[str, str]:
-        """Deprecated: use ``own``."""
-        deprecated.warn("Download.served_at", "own")
-        return (self.own.address, self.own.zone) if self.own.address else ("", "")
 
     def run(self) -> Fetched:
         """Download the content. Afterwards the destination is complete, or an error is raised and

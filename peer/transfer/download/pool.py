@@ -15,7 +15,7 @@ from contextlib import contextmanager, suppress
 from copy import copy
 from typing import TYPE_CHECKING, NamedTuple
 
-from peer.limits import PeerLimits
+from peer.limits import DEFAULT_TUNING, PeerLimits
 from peer.support.throttle import Throttle
 from peer.tasks import Cancel, Loop, Scope
 from peer.tasks.scope import Closing
@@ -206,7 +206,7 @@ class PeerPool:
         except P2PError as error:
             if isinstance(error, Answered):
                 self.forget_absence(target.peer)
-            pause_s = self._limits.tuning.retry_min_s
+            pause_s = DEFAULT_TUNING.retry_min_s
             with self._lock:
                 self._lender.failed(target, copy(error), time.monotonic() + pause_s)
             raise

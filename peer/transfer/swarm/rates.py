@@ -31,11 +31,9 @@ BATCH_BYTES_MAX = 4 * 1024 * 1024
 """The largest batch of pieces that is received together. It equals the largest piece size."""
 
 
-def distance(round_trip_s: float, tuning: Tuning = DEFAULT_TUNING) -> int:
+def distance(round_trip_s: float) -> int:
     """Return the factor by which a peer with this round trip gets more requests in flight than
     usual."""
-    if not tuning.grows_with_distance:
-        return 1
     return min(max(math.ceil(round_trip_s / NEAR_S), 1), DISTANCE_MAX)
 
 

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING
 
 from peer.content.pieces import Run, Span, joined
 from peer.files.shared_files import Content, LosingFiles, Movable, Unstored
-from peer.limits import DELTA_BYTES_MAX, PEER_PROTOCOL_VERSION, RUN_BYTES_MAX
+from peer.limits import DEFAULT_TUNING, DELTA_BYTES_MAX, PEER_PROTOCOL_VERSION, RUN_BYTES_MAX
 from peer.support.boundary import BOUNDARY
 from peer.support.file_buffer import file_buffer
 from peer.transfer.delta.base import Base
@@ -105,7 +105,7 @@ class UploadConnection:
     ) -> None:
         self._host = host
         self._limits = host.limits
-        self._tuning = host.limits.tuning
+        self._tuning = DEFAULT_TUNING
         self._channel = channel
         self._remote = remote
         self._buffer = self._piece = memoryview(bytearray(0))

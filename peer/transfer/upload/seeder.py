@@ -42,7 +42,7 @@ from peer.content.manifest import Manifest
 from peer.content.pieces import Run
 from peer.content.ranges import Ranges
 from peer.files.shared_files import Content
-from peer.limits import PeerLimits
+from peer.limits import DEFAULT_TUNING, PeerLimits
 from peer.support.boundary import BOUNDARY
 from peer.support.throttle import Throttle
 from peer.tasks import Scope
@@ -137,7 +137,7 @@ class Seeder:
         self.tls = tls
         self.peer = peer
         self.limits = limits or PeerLimits()
-        self._tuning = self.limits.tuning
+        self._tuning = DEFAULT_TUNING
         self.announcements = Announcements(contents, lambda: self._announcer.wake())
         self.borrowers = Borrowers()
         self.up = Throttle(self.limits.up_bytes_s)
@@ -382,8 +382,7 @@ class Seeder:
         """Return whether the connection may send now. If not, it joins the send queue."""
         with self._turn_lock:
             upload.may_go.clear()
-            may_skip = self._tuning.lone_peer_skips_queue and not upload.in_crowd
-            peer = upload.peer if may_skip else ""
+            peer = "" if upload.in_crowd else upload.peer
             return self._send_queue.ask(
                 upload,
                 time.monotonic(),
@@ -627,7 +626,7 @@ def _admission_limits(limits: PeerLimits, descriptors_max: int) -> AdmissionLimi
     places = min(limits.serve_connections_max, max((mine - 2 * pending) // 3, 2))
     if places < limits.serve_connections_max:
         _log.info("serves %d connections at a time: 'ulimit -n' is %d", places, descriptors_max)
-    hello_s = limits.tuning.hello_timeout_s
+    hello_s = DEFAULT_TUNING.hello_timeout_s
     return AdmissionLimits(
         places_max=places, pending_max=pending, hello_s=hello_s, idle_s=UNUSED_CLOSE_S
     )

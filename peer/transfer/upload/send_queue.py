@@ -61,8 +61,6 @@ class SendQueue[Holder]:
     connection."""
 
     def __init__(self, tuning: Tuning = DEFAULT_TUNING) -> None:
-        self._is_fixed = not tuning.measures_uplink
-        self._sending_max = tuning.turns_max
         self._sending_s = tuning.turn_s
         self._uplink = Uplink()
         self._was_brief = False
@@ -189,8 +187,7 @@ class SendQueue[Holder]:
         others[owner := self._requests[holder].owner] -= 1
         if self.is_alone(holder) or self._room(owner, +others):
             return False
-        places = self._sending_max if self._is_fixed else self._uplink.runs_at_once
-        return others.total() >= places + EXTRA_RUNS_MAX
+        return others.total() >= self._uplink.runs_at_once + EXTRA_RUNS_MAX
 
     def _advance(self, now_s: float) -> None:
         share_s = max(now_s - self._now.real_s, 0.0) / max(len(self._sending), 1)
@@ -200,9 +197,7 @@ class SendQueue[Holder]:
         """Return whether ``owner`` may start a run. ``busy`` counts each owner's runs that are not
         late."""
         places = self._uplink.runs_at_once
-        if self._is_fixed:
-            places = self._sending_max
-        elif max(busy.values(), default=0) > 1:  # no run can be measured alone
+        if max(busy.values(), default=0) > 1:  # no run can be measured alone
             places = max(places, SENDING_MIN)
         part = max(places // len(busy.keys() | {owner}), 1)
         others = sum(min(count, part) for one, count in busy.items() if one != owner)
@@ -217,8 +212,6 @@ class SendQueue[Holder]:
         """Return the time until the run of ``holder`` is late, if no other run starts or ends."""
         began = self._sending[holder]
         left_s = began.real_s + self._sending_s - self._now.real_s
-        if self._is_fixed:
-            return left_s
         late_at_share_s = began.share_s + self._uplink.late_share_s(self._requests[holder].size)
         return max(left_s, (late_at_share_s - self._now.share_s) * len(self._sending))
 

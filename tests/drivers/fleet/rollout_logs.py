@@ -10,9 +10,9 @@ from hashlib import sha256
 from random import Random
 
 import msgpack
-from tracker_raft.protocol.copies import ready_mark  # earlier releases know only this path
 
 from tracker_raft.errors import P2PError
+from tracker_raft.fleet.protocol.copies import ready_mark
 from tracker_raft.machine import TrackerMachine
 from tracker_raft.protocol import commands as ops
 from tracker_raft.protocol.entries import pack_entry, pack_operation

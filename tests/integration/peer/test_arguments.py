@@ -102,14 +102,13 @@ def test_released_programs_still_catch_the_error(caught):
     assert type(copy.copy(raised.value)) is BadArgument  # as pickle does it
 
 
-def test_none_for_a_flag_works_and_warns_the_caller():
+def test_none_is_no_flag():
     @checked
     def flagged(flag: bool = True):
         return flag
 
-    with pytest.warns(DeprecationWarning, match="flag=False") as seen:
-        assert flagged(None) is False
-    assert seen[0].filename == __file__
+    with pytest.raises(BadArgument, match="flag is None, expected True or False"):
+        flagged(None)
 
 
 LAZY = {

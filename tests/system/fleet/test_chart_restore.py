@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from fleet.chart_driver import helm, objects, pytestmark  # noqa: F401 the same marks
 
-from tracker_raft.fleet.cli.kubernetes import main
+from tracker_raft.admin.kubernetes import main
 
 BACKUP = {"backup": {"enabled": True}}
 RESTORE = {"from": "latest", "cluster": "p2p-b", "newAuthorities": True}

@@ -166,6 +166,3 @@ class TrackerParts:
             disk_full=status.disk_full,
             disk_hangs_ms=round(status.disk_hangs_s * 1000),
         )
-
-
-Source = TrackerParts  # its name up to release 0.6.0

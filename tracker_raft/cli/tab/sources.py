@@ -54,7 +54,7 @@ def names(
     """Return the names that start with ``typed``, each up to its next ``/``. A whole name gets the
     ``ending``. After an ``@``, return the ``tags`` and the ``versions`` of that name."""
     from tracker_raft.client.decoding import Files, decode, decode_key
-    from tracker_raft.client.results import Page
+    from tracker_raft.client.page_results import Page
 
     def page(after: str) -> tuple[list[str], bool]:
         listed = ask(commands.List(typed, after, PAGE), lambda body: decode(Page, body, index=0))

@@ -10,7 +10,8 @@ from typing import Any, Final
 
 from tracker_raft.client.decoding import read_reply
 from tracker_raft.client.features import if_supported
-from tracker_raft.client.results import NamespaceMember, Page
+from tracker_raft.client.page_results import Page
+from tracker_raft.client.results import NamespaceMember
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.trust import listing

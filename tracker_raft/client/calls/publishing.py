@@ -29,7 +29,6 @@ from tracker_raft.protocol.meta import (
     meta_text,
     meta_unsupported,
 )
-from tracker_raft.support import deprecated
 from tracker_raft.support.arguments import (
     Duration,
     Size,
@@ -76,8 +75,6 @@ class PublishingCalls:
         expected: int | None = None,
         meta: Meta | None = None,
         deadline_s: Duration | None = None,
-        owner: str = "",
-        group: str = "",
     ) -> Published:
         """Record a content id under a name. Repeating the call changes nothing.
 
@@ -99,8 +96,6 @@ class PublishingCalls:
                 text. The limit is 32 keys and 1,024 bytes.
             deadline_s: The time for the whole call with its retries, such as ``"30s"``. None uses
                 the default of the client.
-            owner: Deprecated. The record shows it, and it grants nothing.
-            group: Deprecated, like ``owner``.
 
         Returns:
             A :class:`Published`, with the record of the version.
@@ -126,11 +121,16 @@ class PublishingCalls:
         size = in_bytes(size)
         manifest_bytes = in_bytes(manifest_bytes)
         piece_bytes = in_bytes(piece_bytes)
-        if owner or group:
-            deprecated.warn("publish(owner=, group=)", "a namespace")
-        fields = content_bytes(content), size, manifest_bytes, piece_bytes, owner, group, replace
         text = "" if meta is None else meta_text(given_meta(meta))
-        operation = commands.Publish(name, *fields, meta=text)
+        operation = commands.Publish(
+            name,
+            content_bytes(content),
+            size,
+            manifest_bytes,
+            piece_bytes,
+            replace=replace,
+            meta=text,
+        )
         if text:
             deadline_s = self._rest_after_check(meta, deadline_s)
         if expected is not None:

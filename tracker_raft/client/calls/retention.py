@@ -17,7 +17,6 @@ from tracker_raft.errors import BadArgument
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.commands import FileRecord, Level, split_reference
 from tracker_raft.protocol.wide_tags import explaining_older_trackers
-from tracker_raft.support import deprecated
 from tracker_raft.support.arguments import (
     Duration,
     in_seconds,
@@ -195,9 +194,6 @@ class RetentionCalls:
         reply = self.call(operation, level=level, deadline_s=deadline_s)
         return read_reply(operation, reply, RetentionPolicy)
 
-    @deprecated.keywords(
-        unsourced_after_s="unseeded_after_s", remove_unsourced_after_s="remove_unseeded_after_s"
-    )
     def set_retention(
         self,
         *,

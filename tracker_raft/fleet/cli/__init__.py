@@ -2,7 +2,6 @@
 
 :mod:`.placements`, :mod:`.rollout` and :mod:`.drain` have the commands. :mod:`.agents_wait` waits
 for ``agents --wait``, and :mod:`.history` prints the releases for ``rollout --history``.
-:mod:`.kubernetes` has the commands of the chart's containers.
 
 :mod:`.host_keys` finds the key of a host, for ``revoke``. :mod:`.top` draws the placements and
 hosts for ``top``.

@@ -10,7 +10,5 @@
 * :mod:`labels`: copies labels of a node to its agent.
 * :mod:`servers`: runs a switch command only on a node that has a server.
 
-:mod:`tracker_raft.fleet.cli.kubernetes` has the commands, which are no public interface. The chart
-runs them as ``python -m tracker_raft.admin.kubernetes``, because images of 0.5.0 know that path
-too.
+:mod:`tracker_raft.admin.kubernetes` has the commands that the chart runs.
 """

@@ -115,11 +115,6 @@ def _join_tracker(secret: Mapping[str, bytes], own: str, directory: Path) -> Joi
 
 
 def _why_not_admitted(own: str, members: bytes | None) -> str:
-    if members is None and scaling.is_added(own):
-        return (
-            f"{own} is not admitted, because the leader's keeper is of 0.5.0 and knows only three "
-            f"trackers. Go back to three, finish the upgrade, and then add trackers"
-        )
     if members is not None and own.encode() not in members.split():
         return f"{own} is a new tracker, and waits for the leader's keeper to open a join token"
     return (

@@ -97,7 +97,7 @@ class KubernetesApi:
 
     def replicas(self, stateful_set: str) -> int | None:
         """Return how many pods a StatefulSet of this namespace should have. None: the pod may not
-        ask, as with the chart of 0.5.0."""
+        ask."""
         path = f"namespaces/{self._read('namespace')}/statefulsets/{stateful_set}"
         found = self._request("GET", path, group="apis/apps/v1", may_be_forbidden=True)
         return None if found is None else int(found["spec"]["replicas"])

@@ -10,7 +10,7 @@ Rules
 * A node replaces a key of another cluster. It never replaces a key of this cluster, which may have
   been revoked.
 * A node's directory belongs to the release whose trackers its key names. Every other release leaves
-  it alone. Releases of 0.5.0 saved those names too.
+  it alone.
 """
 
 from __future__ import annotations

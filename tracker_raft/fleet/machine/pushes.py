@@ -573,6 +573,3 @@ def _require_turn(
             f"{reference} went to v{at} after the push of these files as v{version} had begun, and "
             f"stays there; nothing was changed. To replace it on purpose, push with --anew"
         )
-
-
-Plan = StagePlan  # its name up to release 0.6.0

@@ -351,6 +351,3 @@ def source_of(host: str) -> str:
 def is_local(source: str) -> bool:
     """Whether ``source`` is this machine."""
     return source.startswith(("127.", "::1 ")) or source == "::1"
-
-
-Place = ConnectionSlot  # its name up to release 0.6.0

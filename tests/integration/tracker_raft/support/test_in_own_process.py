@@ -136,6 +136,6 @@ def test_it_runs_as_a_module(logs: tuple[Path, Path]) -> None:
 
 
 @pytest.mark.full
-def test_python_runs_the_commands_of_the_chart_by_their_former_path():
+def test_python_runs_the_commands_of_the_chart():
     command = [sys.executable, "-m", "tracker_raft.admin.kubernetes", "--help"]
     assert "beside-server" in subprocess.check_output(command, text=True)

@@ -54,7 +54,6 @@ from tracker_raft.origins.protocol.placed_repos import (
 from tracker_raft.protocol import commands
 from tracker_raft.protocol.commands import FileRecord
 from tracker_raft.protocol.wide_tags import explaining_older_trackers
-from tracker_raft.support import deprecated
 from tracker_raft.support.arguments import (
     Duration,
     Labels,
@@ -160,9 +159,6 @@ class PlacementCalls:
         ttl_ms = 0 if ttl_s is None else milliseconds("ttl_s", ttl_s)
         if copies == 0:
             raise BadRequest("copies is 0, expected 1 or more, or None for all agents")
-        if on == "" and on is not OMITTED:  # release 0.2.0 documents it as all agents
-            deprecated.warn('place(on=""), which means all agents,', "place() without on=")
-            on = OMITTED
         selector = ordered_selector(narrowing("on", on, "for all agents"))
         pace = (0, 0) if at_once is None else parse_at_once(at_once)
         make = commands.Preheat if fetch_only else commands.AddPlacement

@@ -10,8 +10,9 @@ from typing import TYPE_CHECKING, Final
 from tracker_raft.client.calls.conditions import target_of
 from tracker_raft.client.decoding import read_key
 from tracker_raft.client.features import if_supported
+from tracker_raft.client.page_results import PeerPage
 from tracker_raft.client.references import Reference, reference_of
-from tracker_raft.client.results import PeerPage, Published, Tagged
+from tracker_raft.client.results import Published, Tagged
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.errors import (

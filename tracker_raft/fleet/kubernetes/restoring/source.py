@@ -145,6 +145,3 @@ class BackupOffer:
                 f"{error.message}. If they are lost, set restore.newAuthorities, and every node "
                 f"gets a new key"
             ) from error
-
-
-Source = BackupOffer  # its name up to release 0.6.0

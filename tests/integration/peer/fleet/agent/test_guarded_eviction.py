@@ -4,6 +4,7 @@ import os
 
 import pytest
 from fleet.content_store_driver import put, random_file, stored_files
+from fleet.store_copies import copy_to
 from machine_client import MachineClient
 from store_driver import PIECE
 
@@ -87,7 +88,7 @@ def test_a_content_with_hard_links_elsewhere_frees_nothing(tmp_path, limit_bytes
 
     store = ContentStore(tmp_path / "store", limit_bytes=limit_bytes, reserve=0, free=free)
     linked, _ = add(store), add(store)
-    store.copy_to(linked, tmp_path / "link", link=True)
+    copy_to(store, linked, tmp_path / "link", link=True)
     os.utime(store.directory / "contents" / linked.hex() / "manifest", (1, 1))
     new = add(store)
     assert stored(store) == {linked, new}

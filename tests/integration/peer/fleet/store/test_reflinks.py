@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 from fleet.content_store_driver import check_store, put, random_file
+from fleet.store_copies import copy_to
 
 from peer.fleet.store import ContentStore
 
@@ -55,13 +56,13 @@ def test_a_copy_takes_no_space_and_is_independent(shared_blocks: Path, tmp_path:
     store = ContentStore(shared_blocks / "store")
     content = put(store, random_file(source, FILE_BYTES))
     before = used_bytes(shared_blocks)
-    store.copy_to(content, copy)
+    copy_to(store, content, copy)
     assert used_bytes(shared_blocks) - before < MIB
     assert copy.read_bytes() == source.read_bytes()
     with copy.open("r+b") as file:
         file.write(b"\0" * MIB)
     check_store(store)
-    store.copy_to(content, shared_blocks / "another")
+    copy_to(store, content, shared_blocks / "another")
     assert (shared_blocks / "another").read_bytes() == source.read_bytes()
 
 
@@ -70,5 +71,5 @@ def test_another_file_system_gets_a_copy(shared_blocks: Path, tmp_path: Path) ->
     source, copy = tmp_path / "source", tmp_path / "copy"
     store = ContentStore(shared_blocks / "store")
     content = put(store, random_file(source, 3 * MIB))
-    store.copy_to(content, copy)
+    copy_to(store, content, copy)
     assert copy.read_bytes() == source.read_bytes()

@@ -13,6 +13,7 @@ from pathlib import Path
 
 import pytest
 from fleet.content_store_driver import check_store, put, random_file, stored_files
+from fleet.store_copies import copy_to
 from peer_world import PIECE, World, world_in
 from store_driver import make_tree
 
@@ -60,7 +61,7 @@ def test_a_new_version_costs_what_is_new(world: World) -> None:
     fetched = world.download(content, f"{store.incoming(content)}", options=options).run()
     assert sum(size for _, size in fetched.bytes_by_peer) == PIECE
     store.adopt(content)
-    store.copy_to(content, world.directory / "copy")
+    copy_to(store, content, world.directory / "copy")
     assert scan(world.directory / "copy", piece_bytes=PIECE).manifest == manifest
     assert len(stored_files(store)) == 3
 

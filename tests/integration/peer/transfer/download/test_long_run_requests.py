@@ -10,7 +10,6 @@ from peer.transfer.swarm import scheduler
 from peer.transfer.upload.connection import UploadConnection
 
 
-@pytest.mark.filterwarnings("ignore::DeprecationWarning")
 @pytest.mark.parametrize(("limit", "longest"), [({}, 32), ({"run_bytes_max": 4 * PIECE}, 4)])
 def test_runs_grow_unless_the_seeder_has_lowered_its_limit(tmp_path, limit, longest):
     counts, serve = [], UploadConnection._serve_run

@@ -178,12 +178,12 @@ def test_a_change_of_publisher_is_accepted_by_one_option(scene: Scene) -> None:
     assert scene.fetch("models/b") == "another of bob"
 
 
-def test_verify_staged_checks_the_signature_and_records_nothing(scene: Scene) -> None:
+def test_the_check_of_a_staged_version_records_nothing(scene: Scene) -> None:
     of_ann, of_bob = scene.share("first"), scene.share("second", publisher=1)
     with scene.peer(scene.zoe) as zoe:
         with pytest.raises(NotTrusted):
-            zoe.verify_staged(replace(of_bob, content=of_ann.content))
-        zoe.verify_staged(of_bob)
+            zoe.fetcher.resolver.check_staged(replace(of_bob, content=of_ann.content))
+        zoe.fetcher.resolver.check_staged(of_bob)
         zoe.verify(of_ann, NAME)  # a record of Bob's key or version would make this fail
 
 

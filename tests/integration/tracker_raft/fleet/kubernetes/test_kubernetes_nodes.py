@@ -6,11 +6,9 @@ from http.server import BaseHTTPRequestHandler
 from urllib.parse import parse_qsl, urlsplit
 
 import pytest
-from click.testing import CliRunner
 from served import served
 
 from tracker_raft.errors import Unavailable
-from tracker_raft.fleet.cli import kubernetes as commands
 from tracker_raft.fleet.kubernetes import servers
 from tracker_raft.fleet.kubernetes.api import KubernetesApi
 from tracker_raft.fleet.kubernetes.labels import copy_labels
@@ -135,13 +133,3 @@ def test_labels_come_change_and_go_and_outlast_an_outage(state, api, tmp_path):
     with pytest.raises(Unavailable):
         copied(None)
     assert (tmp_path / "labels").read_text() == "gpu=H200\n"
-
-
-def test_the_chart_of_0_5_0_starts_an_agent_with_the_labels_of_its_node(state, api, monkeypatch):
-    state.node, started = {"metadata": {"labels": {"product": "H200"}}}, []
-    monkeypatch.setattr(commands.KubernetesApi, "of_this_pod", lambda: api)
-    monkeypatch.setattr("os.execvp", lambda _, words: started.append(words))
-    line = "labelled --node-label gpu product --node-label rack absent -- agent --hf"
-    result = CliRunner().invoke(commands.main, line, env={"P2P_HOST_NAME": "n1"})
-    assert result.exit_code == 0, result.output
-    assert started == [["p2p-cluster", "agent", "--hf", "--label=gpu=H200"]]

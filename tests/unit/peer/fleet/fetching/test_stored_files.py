@@ -5,6 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from fleet.content_store_driver import put, random_file
+from fleet.store_copies import copy_to
 from machine_client import MachineClient
 
 from peer import Peer
@@ -18,7 +19,7 @@ def test_a_file_that_somebody_wrote_to_is_not_read(tmp_path: Path) -> None:
     store = ContentStore(tmp_path / "store")
     content = put(store, random_file(tmp_path / "file"))
     link = tmp_path / "link"
-    store.copy_to(content, link, link=True)
+    copy_to(store, content, link, link=True)
     with Peer(client=MachineClient(), agent=False) as peer:
         peer.own_store(store)
         reader = Reader(fetcher_of(peer), agent_and_store_of(peer), peer.scope)

@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 from fleet.content_store_driver import check_store, put, random_file, rot, stored_files
+from fleet.store_copies import copy_to
 from store_driver import PIECE, fill, listing, make_tree, store_for
 
 from peer.content.manifest import content_id
@@ -95,7 +96,7 @@ def test_what_was_written_to_is_fetched_again(store: ContentStore, tmp_path: Pat
     """Broken if a program that writes to its hard link, as root can, changes what others get."""
     scanned = random_file(tmp_path / "file")
     content = put(store, scanned)
-    store.copy_to(content, tmp_path / "linked", link=True)
+    copy_to(store, content, tmp_path / "linked", link=True)
     (tmp_path / "linked").chmod(0o600)
     (tmp_path / "linked").write_bytes(bytes(PIECE))
     assert store.find(content) is None
@@ -281,7 +282,7 @@ def test_an_empty_directory_is_a_content(store: ContentStore, tmp_path: Path) ->
     other = put(store, random_file(tmp_path / "file"))
     stored_files(store)[0].unlink()
     assert store.verify(other) == [""]
-    store.copy_to(content, tmp_path / "copy")
+    copy_to(store, content, tmp_path / "copy")
     assert listing(tmp_path / "copy") == ["empty"]
 
 

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 from fleet.content_store_driver import check_store, put, random_file
+from fleet.store_copies import copy_to
 from store_driver import PIECE, listing, make_tree
 
 from peer.files.scan import scan
@@ -28,7 +29,7 @@ def test_a_tree_is_created_whole(store: ContentStore, tmp_path: Path, link: bool
     scanned, copy = make_tree(tmp_path / "source"), tmp_path / "copy"
     content = put(store, scanned)
     reports: list[tuple[int, int]] = []
-    store.copy_to(content, copy, link=link, progress=lambda *moment: reports.append(moment))
+    copy_to(store, content, copy, link=link, progress=lambda *moment: reports.append(moment))
     assert scan(copy, piece_bytes=PIECE).manifest == scanned.manifest
     assert reports[-1] == (scanned.manifest.size,) * 2
     large = (copy / "deep/er/large").stat()
@@ -46,9 +47,9 @@ def test_nothing_is_overwritten_unless_asked(
     content = put(store, scanned)
     copy.write_bytes(b"precious")
     with pytest.raises(LocalError, match="copy exists; nothing was fetched"):
-        store.copy_to(content, copy, link=link)
+        copy_to(store, content, copy, link=link)
     assert copy.read_bytes() == b"precious"
-    store.copy_to(content, copy, link=link, update=True)
+    copy_to(store, content, copy, link=link, update=True)
     assert copy.read_bytes() == (tmp_path / "source").read_bytes()
     assert listing(tmp_path)[0] == "copy", "no partial is left"
     check_store(store)
@@ -57,7 +58,7 @@ def test_nothing_is_overwritten_unless_asked(
 def test_a_part_of_a_tree_can_be_created(store: ContentStore, tmp_path: Path) -> None:
     """Broken if a user who wants one file gets all."""
     content = put(store, make_tree(tmp_path / "source"))
-    store.copy_to(content, tmp_path / "copy", include=["run"])
+    copy_to(store, content, tmp_path / "copy", include=["run"])
     assert listing(tmp_path / "copy") == ["run"]
 
 
@@ -70,7 +71,7 @@ def test_holes_stay_holes(store: ContentStore, tmp_path: Path) -> None:
         file.write(b"end")
         file.truncate(300 * PIECE)
     content = put(store, scan(source, piece_bytes=PIECE))
-    store.copy_to(content, copy)
+    copy_to(store, content, copy)
     assert copy.read_bytes() == source.read_bytes()
     assert copy.stat().st_blocks * 512 < 10 * PIECE
 
@@ -86,7 +87,7 @@ def test_any_file_system_will_do(
     monkeypatch.setattr(copying.fcntl, "ioctl", unsupported)
     monkeypatch.setattr(checked_file, "BATCH_BYTES", PIECE)
     content = put(store, random_file(tmp_path / "source", 5 * PIECE + 1))
-    store.copy_to(content, tmp_path / "copy")
+    copy_to(store, content, tmp_path / "copy")
     assert (tmp_path / "copy").read_bytes() == (tmp_path / "source").read_bytes()
 
 
@@ -102,15 +103,15 @@ def test_what_cannot_be_linked_is_said(
     monkeypatch.setattr(copying.os, "link", elsewhere)
     before = listing(tmp_path)
     with pytest.raises(LocalError, match="is on another file system than"):
-        store.copy_to(content, tmp_path / "copy", link=True)
+        copy_to(store, content, tmp_path / "copy", link=True)
     assert listing(tmp_path) == before
 
 
 def test_an_evicted_content_is_no_copy(store: ContentStore, tmp_path: Path) -> None:
     """Broken if a content that left the store appears as an empty one."""
     content = put(store, random_file(tmp_path / "source"))
-    store.copy_to(content, tmp_path / "linked", link=True)
+    copy_to(store, content, tmp_path / "linked", link=True)
     store.remove(content)
     with pytest.raises(NotFound):
-        store.copy_to(content, tmp_path / "copy")
+        copy_to(store, content, tmp_path / "copy")
     assert (tmp_path / "linked").read_bytes() == (tmp_path / "source").read_bytes()

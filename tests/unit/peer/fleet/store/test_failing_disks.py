@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 from fleet.content_store_driver import check_store, put, random_file, rot
 from fleet.faulty_disk import FaultyDisk, PowerCut
+from fleet.store_copies import copy_to
 from in_memory import tmp_path as tmp_path
 from store_driver import PIECE, make_tree
 
@@ -41,7 +42,7 @@ def test_reading_needs_no_write(tmp_path, number):
     assert (store.synced(), store.used_bytes()) == ({content: False}, 3 * PIECE)
     assert store.room_bytes() > 0
     assert store.verify(content) == []
-    store.copy_to(content, tmp_path / "copy")
+    copy_to(store, content, tmp_path / "copy")
     assert (tmp_path / "copy").read_bytes() == (tmp_path / "file").read_bytes()
     with pytest.raises(LocalError):
         store.pin(content)

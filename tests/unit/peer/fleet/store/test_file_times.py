@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 from fleet.content_store_driver import put, stored_files
+from fleet.store_copies import copy_to
 from store_driver import PIECE
 
 from peer.files.scan import scan
@@ -61,7 +62,7 @@ def test_each_change_is_later_and_nothing_is_hashed(
             place = paths.use(content)
             paths.date_after(content, before or content)
         else:
-            store.copy_to(content, place := tmp_path / "out", link=True, update=True)
+            copy_to(store, content, place := tmp_path / "out", link=True, update=True)
         before = content
         weights.append(seconds(place / "weights"))
         config.add(seconds(place / "config"))

@@ -5,6 +5,7 @@ import os
 import pytest
 from fleet.content_store_driver import put, random_file
 from fleet.faulty_disk import FaultyDisk
+from fleet.store_copies import copy_to
 
 from peer.content.manifest import content_id
 from peer.fleet.store import ContentStore
@@ -47,7 +48,7 @@ def test_one_fetch_costs_the_same_in_a_larger_store(tmp_path, is_full):
         store, old = stocked(tmp_path / str(count), count, count * SIZE if is_full else None)
         content = put(store, random_file(tmp_path / "new", SIZE), "m")
         assert store.make_durable(content)
-        ContentStore(store.directory, disk=store.disk).copy_to(content, tmp_path / f"copy{count}")
+        copy_to(ContentStore(store.directory, disk=store.disk), content, tmp_path / f"copy{count}")
         look(store)
         calls.append(len(store.disk.calls))
         assert (store.find(old[0]) is None) == is_full
@@ -70,7 +71,7 @@ def test_an_idle_look_is_cheap_and_sees_other_processes(tmp_path):
     revision = store.revision()
     assert [call.op for call in store.disk.calls] == ["stat"] * 4
     other = ContentStore(store.directory)
-    other.copy_to(first, tmp_path / "copy")
+    copy_to(other, first, tmp_path / "copy")
     assert store.revision() == revision
     for change, content in ((other.pin, first), (other.unpin, first), (other.remove, second)):
         change(content)
@@ -86,7 +87,7 @@ def test_eviction_checks_what_left_no_stamp(tmp_path):
     store, (pinned, used, held, oldest, *rest) = stocked(tmp_path, 8, 8 * SIZE)
     (store.directory / "contents" / pinned.hex() / "pinned").touch()
     other = ContentStore(store.directory)
-    other.copy_to(used, tmp_path / "copy")
+    copy_to(other, used, tmp_path / "copy")
     with other.hold(held, use=False):
         new = put(store, random_file(tmp_path / "new", SIZE))
     assert set(store.snapshot().stored) == {pinned, used, held, new, *rest}, oldest.hex()

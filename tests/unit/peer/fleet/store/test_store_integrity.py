@@ -9,6 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 from fleet.content_store_driver import check_store, put, random_file, rot, stored_files
+from fleet.store_copies import copy_to
 from store_driver import PIECE, listing, make_tree
 
 from peer.content.manifest import content_id
@@ -36,13 +37,13 @@ def test_a_rotten_file_is_never_copied(store, tmp_path, monkeypatch, way, at):
     if way == "reflink":
         monkeypatch.setattr(copying, "fcntl", SimpleNamespace(ioctl=clone))
     content = put(store, random_file(tmp_path / "source", 5 * PIECE + 1))
-    store.copy_to(content, tmp_path / "good")
+    copy_to(store, content, tmp_path / "good")
     assert (tmp_path / "good").read_bytes() == (tmp_path / "source").read_bytes()
     (tmp_path / "good").write_bytes(b"old")
     rot(stored_files(store)[0], at)
     before = sorted(tmp_path.iterdir())
     with pytest.raises(Damaged):
-        store.copy_to(content, tmp_path / "good", update=True)
+        copy_to(store, content, tmp_path / "good", update=True)
     assert (sorted(tmp_path.iterdir()), (tmp_path / "good").read_bytes()) == (before, b"old")
     assert (store.contents(), stored_files(store)) == ([], [])
 
@@ -56,7 +57,7 @@ def test_a_hole_in_the_place_of_data_is_damage(store, tmp_path):
     os.truncate(path, 3 * PIECE)
     os.utime(path, ns=(before.st_atime_ns, before.st_mtime_ns))
     with pytest.raises(Damaged):
-        store.copy_to(content, tmp_path / "copy")
+        copy_to(store, content, tmp_path / "copy")
 
 
 @pytest.mark.parametrize("link", [False, True])
@@ -70,7 +71,7 @@ def test_a_file_that_vanishes_during_a_copy_is_an_error(store, tmp_path, side, l
             path.unlink()
 
     with pytest.raises((Damaged, LocalError)):
-        store.copy_to(content, tmp_path / "copy", link=link, progress=remove_files)
+        copy_to(store, content, tmp_path / "copy", link=link, progress=remove_files)
     assert not (tmp_path / "copy").exists()
 
 
@@ -86,7 +87,7 @@ def test_a_store_that_cp_has_restored_is_kept(store, tmp_path, first):
         assert (restored.verify(tree), restored.verify(other)) == ([], [""])
     assert restored.find(other) is None
     assert not any(Path(one.path).stat().st_mode & 0o222 for one in restored.find(tree).sources)
-    restored.copy_to(tree, tmp_path / "copy", link=True)
+    copy_to(restored, tree, tmp_path / "copy", link=True)
     assert content_id(scan(tmp_path / "copy", piece_bytes=PIECE).manifest.encode()) == tree
 
 
@@ -102,7 +103,7 @@ def test_a_new_version_reuses_only_intact_files(store, tmp_path):
     (top / "new").write_bytes(b"n")
     second = scan(top, piece_bytes=PIECE)
     assert store.room_for(content_id(second.manifest.encode()), second.manifest) == 2 * PIECE + 1
-    store.copy_to(put(store, second), tmp_path / "copy", link=True)
+    copy_to(store, put(store, second), tmp_path / "copy", link=True)
     assert scan(tmp_path / "copy", piece_bytes=PIECE).manifest == second.manifest
 
 

@@ -14,7 +14,6 @@ from tuning import tune
 from peer.content.pieces import PieceMap, Run
 from peer.content.ranges import Ranges
 from peer.limits import DEFAULT_TUNING
-from peer.support.former_limits import resolve
 from peer.transfer.swarm import picker, rates
 from peer.transfer.swarm.decisions import (
     Disconnect,
@@ -166,21 +165,19 @@ def test_eight_in_flight() -> None:
 
 
 @pytest.mark.parametrize(
-    ("round_trip_s", "others", "former", "most"),
+    ("round_trip_s", "others", "most"),
     [
-        (0.0, "", {}, 8),
-        (0.04, "", {}, 8),
-        (0.07, "", {}, 16),
-        (0.15, "", {}, 32),
-        (9.0, "", {}, 32),
-        (0.15, "bcd", {}, DEFAULT_TUNING.requests_in_flight_crowd),
-        (0.15, "", {"requests_in_flight_max": 5}, 5),
+        (0.0, "", 8),
+        (0.04, "", 8),
+        (0.07, "", 16),
+        (0.15, "", 32),
+        (9.0, "", 32),
+        (0.15, "bcd", DEFAULT_TUNING.requests_in_flight_crowd),
     ],
 )
-def test_more_to_a_far_peer(round_trip_s, others, former, most):
+def test_more_to_a_far_peer(round_trip_s, others, most):
     swarm = swarm_of(10_000, *others)
-    swarm.tuning = resolve(former, DEFAULT_TUNING)
-    swarm.connected("a", distance=rates.distance(round_trip_s, swarm.tuning))
+    swarm.connected("a", distance=rates.distance(round_trip_s))
     first = ask_all(swarm, "a")
     assert len(first) == min(most, 8), "its rate is not known yet"
     for run in first:

@@ -9,7 +9,6 @@ from __future__ import annotations
 import pytest
 from fixed_uplink import fix_uplink
 
-from peer.limits import Tuning
 from peer.transfer.upload.send_queue import SendQueue
 
 
@@ -115,8 +114,9 @@ def test_a_connection_sends_when_its_patience_has_ended() -> None:
     assert [queue.next(0.31), queue.next(0.31)] == ["d", None]
 
 
-def test_every_other_turn_goes_to_a_brief_transfer():
-    queue, order = SendQueue(Tuning(measures_uplink=False, turns_max=1)), ["sending"]
+def test_every_other_turn_goes_to_a_brief_transfer(monkeypatch):
+    fix_uplink(monkeypatch, runs=1, late_s=0.5)
+    queue, order = SendQueue(), ["sending"]
     for holder in ("sending", "large 1", "large 2", "brief 1", "brief 2", "brief 3"):
         queue.ask(holder, 0.0, holder, is_brief=holder.startswith("brief"))
     while queue.waiting:

@@ -1,4 +1,8 @@
-"""The commands of the chart's containers."""
+"""The commands of the chart's containers: ``python -m tracker_raft.admin.kubernetes``.
+
+They are no public interface. But a chart also runs them in a newer image, so this path must stay.
+:mod:`tracker_raft.fleet.kubernetes` does the work.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +24,7 @@ from tracker_raft.fleet.kubernetes import scaling
 from tracker_raft.fleet.kubernetes.admission import admit_node, admit_tracker
 from tracker_raft.fleet.kubernetes.api import KubernetesApi
 from tracker_raft.fleet.kubernetes.keeper import Keeper, KeptIdentity
-from tracker_raft.fleet.kubernetes.labels import copy_labels, read_labels
+from tracker_raft.fleet.kubernetes.labels import copy_labels
 from tracker_raft.fleet.kubernetes.servers import NodeServers, run_beside_server
 from tracker_raft.identity import credentials
 from tracker_raft.identity.join_line import JoinLine
@@ -223,17 +227,6 @@ def labels(file: Path, wanted: tuple[tuple[str, str], ...], once: bool, node: st
                     return
                 said = ""
             time.sleep(LABELS_S if file.exists() else RETRY_S)
-
-
-@main.command(hidden=True)
-@click.option("--node-label", "wanted", multiple=True, type=(str, str), metavar="KEY NODE_LABEL")
-@_node
-@click.argument("arguments", nargs=-1)
-def labelled(wanted: tuple[tuple[str, str], ...], node: str, arguments: tuple[str, ...]) -> None:
-    """Run p2p-cluster with ARGUMENTS and these labels of the node. The chart of 0.5.0 starts its
-    agents this way, also with a newer image."""
-    found = read_labels(KubernetesApi.of_this_pod(), node, wanted)
-    _become(*arguments, *(f"--label={label}" for label in found))
 
 
 @main.command("beside-server")
