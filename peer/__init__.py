@@ -70,15 +70,15 @@ if TYPE_CHECKING:
     from peer.files.destination import Occupied as Occupied
     from peer.files.partial import BeingFetched as BeingFetched
     from peer.fleet.api import push as push
-    from peer.fleet.pushing import NotPushed as NotPushed
-    from peer.fleet.pushing import NotRolledOut as NotRolledOut
-    from peer.fleet.pushing import Pushed as Pushed
+    from peer.fleet.pushing.request import NotPushed as NotPushed
+    from peer.fleet.pushing.request import NotRolledOut as NotRolledOut
+    from peer.fleet.pushing.request import Pushed as Pushed
     from peer.following.follower import Following as Following
     from peer.limits import PeerLimits as PeerLimits
     from peer.node import Peer as Peer
-    from peer.origins.api import PublishedArtifact as PublishedArtifact
     from peer.origins.api import publish_artifact as publish_artifact
     from peer.origins.api import publish_url as publish_url
+    from peer.origins.pushing.urls import PublishedArtifact as PublishedArtifact
     from peer.progress import Fetched as Fetched
     from peer.progress import Progress as Progress
     from peer.transfer.announce.publishing import Shared as Shared
@@ -87,28 +87,28 @@ if TYPE_CHECKING:
     from peer.transfer.download.downloader import NoSource as NoSource
     from peer.transfer.download.request import Resolved as Resolved
     from tracker_raft.settings import Settings as Settings
-
-
 else:
     __getattr__, __dir__, __all__ = exports.attach(
         __name__,
         {
-            "transfer.announce.publishing": "Shared",
-            "api": "fetch follow list_files open path share",
-            "async_peer": "AsyncFile AsyncPeer",
-            "content.manifest": "FileEntry Kind Manifest Symlink",
-            "transfer.download.downloader": "Cancelled Download NoSource",
-            "following.follower": "Following",
-            "fetching.folder_search": "FoundFile FoundFiles",
-            "transfer.download.request": "Resolved",
-            "limits": "PeerLimits",
-            "node": "Peer Settings",
-            "progress": "Fetched Progress",
-            "fleet.pushing": "NotPushed NotRolledOut Pushed",
-            "fleet.api": "push",
-            "origins.api": "PublishedArtifact publish_artifact publish_url",
-            "files.destination": "NoSpace Occupied",
-            "files.partial": "BeingFetched",
+            "peer.api": "fetch follow list_files open path share",
+            "peer.async_peer": "AsyncFile AsyncPeer",
+            "peer.content.manifest": "FileEntry Kind Manifest Symlink",
+            "peer.fetching.folder_search": "FoundFile FoundFiles",
+            "peer.files.destination": "NoSpace Occupied",
+            "peer.files.partial": "BeingFetched",
+            "peer.fleet.api": "push",
+            "peer.fleet.pushing.request": "NotPushed NotRolledOut Pushed",
+            "peer.following.follower": "Following",
+            "peer.limits": "PeerLimits",
+            "peer.node": "Peer",
+            "peer.origins.api": "publish_artifact publish_url",
+            "peer.origins.pushing.urls": "PublishedArtifact",
+            "peer.progress": "Fetched Progress",
+            "peer.transfer.announce.publishing": "Shared",
+            "peer.transfer.download.downloader": "Cancelled Download NoSource",
+            "peer.transfer.download.request": "Resolved",
+            "tracker_raft.settings": "Settings",
         },
     )
 

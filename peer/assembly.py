@@ -32,9 +32,9 @@ from peer.transfer.announce.tracker_location import TrackerLocation
 from peer.transfer.announce.trackers import may_read
 from peer.transfer.download.pool import PeerPool
 from peer.transfer.protocol.tls import PeerTls
-from tracker_raft.client import TrackerClient
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.errors import P2PError
-from tracker_raft.protocol.commands import check_peer
+from tracker_raft.protocol.fields import check_peer
 from tracker_raft.settings import PieceEncryption, Settings
 from tracker_raft.support.arguments import Duration, in_seconds
 from tracker_raft.support.system.late_imports import LATE_IMPORT

@@ -12,7 +12,7 @@ from peer.tasks import Cancel, interrupted_by
 from peer.tasks.foreign import cancelled_by
 from tracker_raft.client.async_client import AsyncTrackerClient
 from tracker_raft.config import Address
-from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.async_wrappers import (
     Wrapper,
     arguments_of,

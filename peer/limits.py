@@ -9,7 +9,7 @@
 from __future__ import annotations
 
 from tracker_raft.config import KIB, MIB
-from tracker_raft.protocol.commands import PIECE_BYTES_MIN
+from tracker_raft.protocol.fields import PIECE_BYTES_MIN
 from tracker_raft.support.arguments import (
     check_fields,
 )

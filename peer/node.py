@@ -46,19 +46,23 @@ from peer.transfer.announce.lease import LEASE_S
 from peer.transfer.announce.other_seeders import COPIES_POLL_S, await_copies
 from peer.transfer.download.downloader import Download, DownloadOptions
 from peer.transfer.download.request import FetchRequest, Resolved, ResolvedRequest, until
-from tracker_raft.client import TrackerClient
 from tracker_raft.client.references import Reference, check_same, record_of, reference_of
-from tracker_raft.client.tracker_client import AddressesOrCluster, addresses_and_identity, selecting
+from tracker_raft.client.tracker_client import (
+    AddressesOrCluster,
+    TrackerClient,
+    addresses_and_identity,
+    selecting,
+)
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest
-from tracker_raft.protocol.commands import (
-    FileRecord,
+from tracker_raft.protocol.fields import (
     check_new_name,
     check_peer,
     content_bytes,
     parse_content_hex,
 )
 from tracker_raft.protocol.meta import Meta
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.settings import NO_AGENT, Settings, pieces_of, trackers_meant
 from tracker_raft.support.arguments import Duration, Rate, checked, checked_methods, in_seconds
 from tracker_raft.support.awaiting import Polls, run_polls

@@ -8,7 +8,8 @@ from dataclasses import field, replace
 from pathlib import Path
 from typing import NamedTuple, Self
 
-from tracker_raft.protocol.commands import ContentId, FileRecord
+from tracker_raft.protocol.fields import ContentId
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.as_json import AsJson
 from tracker_raft.support.awaiting import AsyncClosing
 from tracker_raft.support.structs import dataclass

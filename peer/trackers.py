@@ -1,6 +1,6 @@
 """The trackers as all parts of a peer see them: the interface of one class.
 
-:data:`Trackers` is :class:`~tracker_raft.client.TrackerClient`. An object of another type, passed
+:data:`Trackers` is :class:`~tracker_raft.TrackerClient`. An object of another type, passed
 as ``Peer(client=...)``, is adapted to it once. So no part asks what a client can do: a call that it
 lacks has a neutral result, or raises :class:`UnknownOperation` as an older tracker does.
 """
@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterator
 from functools import lru_cache, partial
 from typing import Any, Final, NoReturn, TypeAlias
 
-from tracker_raft.client import TrackerClient
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.config import Address, ClientConfig
 from tracker_raft.errors import (
     BadRequest,
@@ -28,7 +28,7 @@ from tracker_raft.errors import (
     UnknownOperation,
 )
 from tracker_raft.identity.known_founding import KnownFounding
-from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.records import FileRecord
 
 Trackers: TypeAlias = TrackerClient
 

@@ -17,7 +17,7 @@ from pathlib import Path
 import pytest
 
 from tracker_raft import errors
-from tracker_raft.protocol import commands
+from tracker_raft.protocol.operation_list import BY_NAME
 
 pytestmark = pytest.mark.full
 
@@ -587,7 +587,7 @@ def test_the_protocol_document_knows_every_word() -> None:
     """Broken: the author of a client finds no explanation of unknown words."""
     text = (ROOT / "docs/internals/protocol.md").read_text(encoding="utf-8")
     known = set(re.findall(r"[`\"]([a-z_]+)[`\"]", text))
-    words = {*errors.BY_CODE, *commands.BY_NAME}
+    words = {*errors.BY_CODE, *BY_NAME}
     offenders(sorted(words - known), "words that docs/internals/protocol.md does not have")
 
 

@@ -116,16 +116,14 @@ def home_of(module, name):
             for alias in node.names:
                 if (alias.asname or alias.name) == name:
                     return home_of(node.module, alias.name)
-                if alias.name == "*" and (home := home_of(node.module, name)):
-                    return home
     return ""
 
 
 def test_a_name_is_traced_through_an_assembly():
     """Broken: the next test finds nothing, for ever."""
-    code = "from tracker_raft import Rollout\nfrom tracker_raft.protocol import commands as ops\n"
-    uses = borrowed([*ast.walk(ast.parse(f"{code}ops.AddPlacement, ops.Publish"))])
-    assert [is_inside(home_of(*use), OTHER_PARTS) for use in uses] == [True, True, False]
+    code = "from tracker_raft import Rollout, Tagged\nfrom tracker_raft.client import results\n"
+    uses = borrowed([*ast.walk(ast.parse(f"{code}results.Quota"))])
+    assert [is_inside(home_of(*use), OTHER_PARTS) for use in uses] == [True, False, False]
 
 
 @pytest.mark.full
@@ -152,7 +150,6 @@ def test_the_core_names_no_module_of_another_part_in_a_string():
         and is_inside(node.value, OTHER_PARTS)
     }
     assert found == {
-        "tracker_raft.support.former_modules",  # it maps former paths to their successors
         "tracker_raft.testing.isolation",  # it looks into sys.modules, and imports nothing
     }
 

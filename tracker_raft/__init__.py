@@ -88,53 +88,31 @@ if TYPE_CHECKING:
     from tracker_raft.admin.backup.restore import restore as restore
     from tracker_raft.admin.backup.take import Backup as Backup
     from tracker_raft.admin.backup.take import take_backup as take_backup
-    from tracker_raft.client import AgentRecord as AgentRecord
-    from tracker_raft.client import Assignment as Assignment
-    from tracker_raft.client import Assignments as Assignments
-    from tracker_raft.client import AsyncTrackerClient as AsyncTrackerClient
-    from tracker_raft.client import AuditedChange as AuditedChange
-    from tracker_raft.client import AuthorityState as AuthorityState
-    from tracker_raft.client import Committed as Committed
-    from tracker_raft.client import Draining as Draining
-    from tracker_raft.client import KeyState as KeyState
-    from tracker_raft.client import MemberState as MemberState
-    from tracker_raft.client import MissingCopies as MissingCopies
-    from tracker_raft.client import NamespaceMember as NamespaceMember
-    from tracker_raft.client import NamespaceState as NamespaceState
-    from tracker_raft.client import OpenJoinLine as OpenJoinLine
-    from tracker_raft.client import OriginState as OriginState
-    from tracker_raft.client import OriginUpdate as OriginUpdate
-    from tracker_raft.client import Page as Page
-    from tracker_raft.client import PartClaim as PartClaim
-    from tracker_raft.client import PeerPage as PeerPage
-    from tracker_raft.client import Placement as Placement
-    from tracker_raft.client import Published as Published
-    from tracker_raft.client import Quota as Quota
-    from tracker_raft.client import QuotaUse as QuotaUse
-    from tracker_raft.client import Release as Release
-    from tracker_raft.client import Reply as Reply
-    from tracker_raft.client import RequestedRole as RequestedRole
-    from tracker_raft.client import RetentionPolicy as RetentionPolicy
-    from tracker_raft.client import Rollout as Rollout
-    from tracker_raft.client import RolloutFailed as RolloutFailed
-    from tracker_raft.client import RolloutHost as RolloutHost
-    from tracker_raft.client import Staged as Staged
-    from tracker_raft.client import Switches as Switches
-    from tracker_raft.client import SwitchFailure as SwitchFailure
-    from tracker_raft.client import Tagged as Tagged
-    from tracker_raft.client import TrackerClient as TrackerClient
-    from tracker_raft.client import TrackerStatus as TrackerStatus
-    from tracker_raft.client import Turn as Turn
-    from tracker_raft.client import Undone as Undone
-    from tracker_raft.client import UserState as UserState
-    from tracker_raft.client import VersionCopies as VersionCopies
-    from tracker_raft.client import Watch as Watch
-    from tracker_raft.client.calls.invitations import InvitationStream as InvitationStream
+    from tracker_raft.client.async_client import AsyncTrackerClient as AsyncTrackerClient
+    from tracker_raft.client.calls.membership import MemberState as MemberState
+    from tracker_raft.client.calls.watch import Watch as Watch
+    from tracker_raft.client.page_results import Page as Page
+    from tracker_raft.client.page_results import PeerPage as PeerPage
+    from tracker_raft.client.results import AuditedChange as AuditedChange
+    from tracker_raft.client.results import AuthorityState as AuthorityState
+    from tracker_raft.client.results import KeyState as KeyState
+    from tracker_raft.client.results import NamespaceMember as NamespaceMember
+    from tracker_raft.client.results import NamespaceState as NamespaceState
+    from tracker_raft.client.results import OpenJoinLine as OpenJoinLine
+    from tracker_raft.client.results import Published as Published
+    from tracker_raft.client.results import Quota as Quota
+    from tracker_raft.client.results import QuotaUse as QuotaUse
+    from tracker_raft.client.results import RequestedRole as RequestedRole
+    from tracker_raft.client.results import RetentionPolicy as RetentionPolicy
+    from tracker_raft.client.results import Tagged as Tagged
+    from tracker_raft.client.results import UserState as UserState
+    from tracker_raft.client.tracker_client import TrackerClient as TrackerClient
+    from tracker_raft.client.tracker_status import TrackerStatus as TrackerStatus
+    from tracker_raft.client.transport.call import Reply as Reply
     from tracker_raft.client.trust.decision import UntrustedSigner as UntrustedSigner
     from tracker_raft.client.trust.this_user import join as join
-    from tracker_raft.cluster import Cluster as Cluster
+    from tracker_raft.cluster.local import Cluster as Cluster
     from tracker_raft.cluster.status import NodeReport as NodeReport
-    from tracker_raft.config import Address as Address
     from tracker_raft.config import ClientConfig as ClientConfig
     from tracker_raft.errors import BadArgument as BadArgument
     from tracker_raft.errors import BadRequest as BadRequest
@@ -164,86 +142,107 @@ if TYPE_CHECKING:
     from tracker_raft.errors import Unavailable as Unavailable
     from tracker_raft.errors import UnknownOperation as UnknownOperation
     from tracker_raft.errors import Unsupported as Unsupported
-    from tracker_raft.fleet.client.calls.copies import HeldCopies as HeldCopies
+    from tracker_raft.fleet.client.calls.copies import Draining as Draining
+    from tracker_raft.fleet.client.calls.copies import MissingCopies as MissingCopies
+    from tracker_raft.fleet.client.calls.copies import VersionCopies as VersionCopies
+    from tracker_raft.fleet.client.release import Release as Release
+    from tracker_raft.fleet.client.results import AgentRecord as AgentRecord
+    from tracker_raft.fleet.client.results import Placement as Placement
+    from tracker_raft.fleet.client.results import Rollout as Rollout
+    from tracker_raft.fleet.client.results import RolloutHost as RolloutHost
+    from tracker_raft.fleet.client.results import Switches as Switches
+    from tracker_raft.fleet.client.results import SwitchFailure as SwitchFailure
+    from tracker_raft.fleet.client.results import Undone as Undone
+    from tracker_raft.fleet.client.rollout_wait import RolloutFailed as RolloutFailed
     from tracker_raft.fleet.client.rollout_wait import WaitFailure as WaitFailure
+    from tracker_raft.fleet.protocol.agents import AgentState as AgentState
     from tracker_raft.fleet.protocol.failure_codes import FailureCode as FailureCode
+    from tracker_raft.fleet.protocol.placements import RolloutState as RolloutState
     from tracker_raft.fleet.protocol.presence import Presence as Presence
-    from tracker_raft.fleet.protocol.presence import ServerReport as ServerReport
     from tracker_raft.fleet.protocol.releases import ReleaseState as ReleaseState
+    from tracker_raft.fleet.protocol.turns import SwitchState as SwitchState
     from tracker_raft.identity.credentials import Credentials as Credentials
     from tracker_raft.identity.secret import new_secret as new_secret
     from tracker_raft.identity.signer_trust import SignerTrust as SignerTrust
     from tracker_raft.node.tracker_node import TrackerNode as TrackerNode
+    from tracker_raft.origins.client import OriginState as OriginState
     from tracker_raft.protocol.backup_format import BackupHead as BackupHead
+    from tracker_raft.protocol.batches import NewFile as NewFile
     from tracker_raft.protocol.changes import Change as Change
     from tracker_raft.protocol.changes import ChangeKind as ChangeKind
-    from tracker_raft.protocol.commands import AccessRole as AccessRole
-    from tracker_raft.protocol.commands import AgentReport as AgentReport
-    from tracker_raft.protocol.commands import AgentState as AgentState
-    from tracker_raft.protocol.commands import ContentId as ContentId
-    from tracker_raft.protocol.commands import FetchState as FetchState
-    from tracker_raft.protocol.commands import FileRecord as FileRecord
-    from tracker_raft.protocol.commands import Level as Level
-    from tracker_raft.protocol.commands import NamespaceRole as NamespaceRole
-    from tracker_raft.protocol.commands import NewFile as NewFile
-    from tracker_raft.protocol.commands import PeerRecord as PeerRecord
-    from tracker_raft.protocol.commands import RequestState as RequestState
-    from tracker_raft.protocol.commands import RolloutState as RolloutState
-    from tracker_raft.protocol.commands import RotateMode as RotateMode
-    from tracker_raft.protocol.commands import SwitchState as SwitchState
-    from tracker_raft.protocol.commands import TurnStep as TurnStep
+    from tracker_raft.protocol.fields import ContentId as ContentId
     from tracker_raft.protocol.meta import Meta as Meta
+    from tracker_raft.protocol.namespaces import NamespaceRole as NamespaceRole
+    from tracker_raft.protocol.operation import Level as Level
     from tracker_raft.protocol.operation import Operation as Operation
     from tracker_raft.protocol.publishers import PublisherList as PublisherList
+    from tracker_raft.protocol.records import FileRecord as FileRecord
+    from tracker_raft.protocol.records import PeerRecord as PeerRecord
+    from tracker_raft.protocol.role_requests import RequestState as RequestState
+    from tracker_raft.protocol.roles import AccessRole as AccessRole
+    from tracker_raft.protocol.rollover import RotateMode as RotateMode
     from tracker_raft.settings import Settings as Settings
+    from tracker_raft.support.address import Address as Address
 else:
     __getattr__, __dir__, __all__ = exports.attach(
         __name__,
         {
-            "client": "AgentRecord Assignment Assignments AuditedChange AuthorityState "
-            "KeyState MemberState NamespaceMember NamespaceState OpenJoinLine "
-            "OriginUpdate OriginState Page PartClaim PeerPage Placement Published "
-            "Quota QuotaUse Release Reply RequestedRole RetentionPolicy Rollout RolloutHost "
-            "Switches SwitchFailure Tagged TrackerClient Turn Undone UserState Watch "
-            "Committed Draining MissingCopies Staged VersionCopies AsyncTrackerClient",
-            "fleet.client.rollout_wait": "RolloutFailed WaitFailure",
-            "client.tracker_status": "TrackerStatus",
-            "client.trust.decision": "UntrustedSigner",
-            "client.trust.this_user": "join",
-            "cluster": "Cluster",
-            "node.tracker_node": "TrackerNode",
-            "config": "Address ClientConfig",
-            "errors": "BadArgument BadRequest Busy Compacted Conflict Damaged Forbidden Internal "
-            "Contended LimitReached "
-            "LocalError NoLeader NoTracker NotFound NotTrusted OtherFounding OutcomeUnknown "
-            "Outdated P2PError "
-            "Refused Removed SessionExpired ShuttingDown TooFewHosts TooLarge Unavailable "
-            "UnknownOperation Unsupported",
-            "protocol.changes": "Change ChangeKind",
-            "fleet.protocol.failure_codes": "FailureCode",
-            "fleet.protocol.presence": "Presence ServerReport",
-            "protocol.commands": "AccessRole AgentReport AgentState ContentId FetchState "
-            "FileRecord Level NamespaceRole NewFile PeerRecord RequestState RolloutState "
-            "RotateMode SwitchState TurnStep",
-            "fleet.client.calls.copies": "HeldCopies",
-            "client.calls.invitations": "InvitationStream",
-            "cluster.status": "NodeReport",
-            "identity.credentials": "Credentials",
-            "identity.secret": "new_secret",
-            "admin.backup.authorities": "secret_of",
-            "admin.backup.recover": "NodeEvidence RecoveredCluster examine_survivor recover",
-            "admin.backup.restore": "Restored restore",
-            "admin.backup.take": "Backup take_backup",
-            "protocol.backup_format": "BackupHead",
-            "identity.signer_trust": "SignerTrust",
-            "protocol.meta": "Meta",
-            "protocol.operation": "Operation",
-            "protocol.publishers": "PublisherList",
-            "fleet.protocol.releases": "ReleaseState",
-            "settings": "Settings",
+            "tracker_raft.admin.backup.authorities": "secret_of",
+            "tracker_raft.admin.backup.recover": "NodeEvidence RecoveredCluster examine_survivor "
+            "recover",
+            "tracker_raft.admin.backup.restore": "Restored restore",
+            "tracker_raft.admin.backup.take": "Backup take_backup",
+            "tracker_raft.client.async_client": "AsyncTrackerClient",
+            "tracker_raft.client.calls.membership": "MemberState",
+            "tracker_raft.client.calls.watch": "Watch",
+            "tracker_raft.client.page_results": "Page PeerPage",
+            "tracker_raft.client.results": "AuditedChange AuthorityState KeyState NamespaceMember "
+            "NamespaceState OpenJoinLine Published Quota QuotaUse RequestedRole RetentionPolicy "
+            "Tagged UserState",
+            "tracker_raft.client.tracker_client": "TrackerClient",
+            "tracker_raft.client.tracker_status": "TrackerStatus",
+            "tracker_raft.client.transport.call": "Reply",
+            "tracker_raft.client.trust.decision": "UntrustedSigner",
+            "tracker_raft.client.trust.this_user": "join",
+            "tracker_raft.cluster.local": "Cluster",
+            "tracker_raft.cluster.status": "NodeReport",
+            "tracker_raft.config": "ClientConfig",
+            "tracker_raft.errors": "BadArgument BadRequest Busy Compacted Conflict Contended "
+            "Damaged Forbidden Internal LimitReached LocalError NoLeader NoTracker NotFound "
+            "NotTrusted OtherFounding OutcomeUnknown Outdated P2PError Refused Removed "
+            "SessionExpired ShuttingDown TooFewHosts TooLarge Unavailable UnknownOperation "
+            "Unsupported",
+            "tracker_raft.fleet.client.calls.copies": "Draining MissingCopies VersionCopies",
+            "tracker_raft.fleet.client.release": "Release",
+            "tracker_raft.fleet.client.results": "AgentRecord Placement Rollout RolloutHost "
+            "SwitchFailure Switches Undone",
+            "tracker_raft.fleet.client.rollout_wait": "RolloutFailed WaitFailure",
+            "tracker_raft.fleet.protocol.agents": "AgentState",
+            "tracker_raft.fleet.protocol.failure_codes": "FailureCode",
+            "tracker_raft.fleet.protocol.placements": "RolloutState",
+            "tracker_raft.fleet.protocol.presence": "Presence",
+            "tracker_raft.fleet.protocol.releases": "ReleaseState",
+            "tracker_raft.fleet.protocol.turns": "SwitchState",
+            "tracker_raft.identity.credentials": "Credentials",
+            "tracker_raft.identity.secret": "new_secret",
+            "tracker_raft.identity.signer_trust": "SignerTrust",
+            "tracker_raft.node.tracker_node": "TrackerNode",
+            "tracker_raft.origins.client": "OriginState",
+            "tracker_raft.protocol.backup_format": "BackupHead",
+            "tracker_raft.protocol.batches": "NewFile",
+            "tracker_raft.protocol.changes": "Change ChangeKind",
+            "tracker_raft.protocol.fields": "ContentId",
+            "tracker_raft.protocol.meta": "Meta",
+            "tracker_raft.protocol.namespaces": "NamespaceRole",
+            "tracker_raft.protocol.operation": "Level Operation",
+            "tracker_raft.protocol.publishers": "PublisherList",
+            "tracker_raft.protocol.records": "FileRecord PeerRecord",
+            "tracker_raft.protocol.role_requests": "RequestState",
+            "tracker_raft.protocol.roles": "AccessRole",
+            "tracker_raft.protocol.rollover": "RotateMode",
+            "tracker_raft.settings": "Settings",
+            "tracker_raft.support.address": "Address",
         },
-        internal="AgentReport Assignment Assignments Committed FetchState HeldCopies "
-        "InvitationStream OriginUpdate PartClaim ServerReport Staged Turn TurnStep",
     )
 
 __version__ = SOFTWARE

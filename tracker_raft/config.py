@@ -360,7 +360,7 @@ USUAL_SILENCE_S = DefaultSeconds(0.08)
 
 @dataclass(frozen=True, slots=True)
 class ClientConfig:
-    """How a :class:`~tracker_raft.client.TrackerClient` behaves. Times and sizes may be given as
+    """How a :class:`~tracker_raft.TrackerClient` behaves. Times and sizes may be given as
     text, such as ``"30s"`` or ``"1MiB"``. The fields hold seconds and bytes.
 
     Attributes:

@@ -40,7 +40,7 @@ from bench.harness.isolation import own_network
 from bench.harness.measure import MIB
 from bench.harness.memory import WarmMemory
 from bench.rivals import commands, torrents
-from tracker_raft.cluster import Cluster
+from tracker_raft.cluster.local import Cluster
 
 LIMITS = ("copy", "verified")
 NAME = "bench/download"

@@ -30,8 +30,8 @@ from bench.harness.waiting import wait_quiet, wait_until
 from peer import Peer
 from peer.content.manifest import content_id
 from peer.files.scan import scan
-from peer.fleet.store import ContentStore
-from tracker_raft.client import TrackerClient
+from peer.fleet.store.store import ContentStore
+from tracker_raft.client.tracker_client import TrackerClient
 
 FACTOR = 10
 GOALS = {"gc": 12, "get": 2, "push": 2, "placing": 12}

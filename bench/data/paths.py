@@ -21,9 +21,10 @@ from peer import Peer
 from peer.content.manifest import content_id
 from peer.files.removal import remove
 from peer.files.scan import scan
-from peer.fleet.store import ContentStore
 from peer.fleet.store.local.location import advertised
-from tracker_raft.protocol.commands import ContentId, FileRecord
+from peer.fleet.store.store import ContentStore
+from tracker_raft.protocol.fields import ContentId
+from tracker_raft.protocol.records import FileRecord
 
 CALLS = 200
 

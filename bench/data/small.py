@@ -30,7 +30,7 @@ from bench.harness.memory import TMPFS, WarmMemory
 from bench.rivals import commands as rival_commands
 from bench.rivals import torrents
 from bench.rivals.commands import RIVALS, Rival, serving
-from tracker_raft.cluster import Cluster
+from tracker_raft.cluster.local import Cluster
 
 ONE_TO_ONE = Shape(1, 1)
 EXTRA_BYTES = 512 * MIB

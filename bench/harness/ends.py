@@ -155,7 +155,7 @@ def _peer(trackers: str, identity: str = "", pieces: str | None = None) -> Peer:
     """``identity``: a directory; the trackers of a benchmark have none, so peers alone use it.
     ``pieces``: ``tls`` or ``clear``."""
     from peer import Peer
-    from tracker_raft.client import TrackerClient
+    from tracker_raft.client.tracker_client import TrackerClient
     from tracker_raft.identity.credentials import Credentials
 
     client = TrackerClient(trackers.split(","), identity="none")
@@ -185,7 +185,7 @@ def agent(store: str, trackers: str) -> None:
     from peer import Peer
     from peer.fleet.agent.ownership import listening, owned
     from peer.fleet.cli.agent import WATCH_S
-    from peer.fleet.store import ContentStore
+    from peer.fleet.store.store import ContentStore
     from peer.gateways.host import HostAgent
 
     contents = ContentStore(Path(store))

@@ -25,12 +25,12 @@ from typing import Protocol, Self
 
 import psutil
 
-from tracker_raft.client import TrackerClient
-from tracker_raft.cluster import Cluster
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.cluster.launch import NODE_COMMAND, Launch, bring_up
+from tracker_raft.cluster.local import Cluster
 from tracker_raft.cluster.ports import LOOPBACK
 from tracker_raft.identity.credentials import Credentials, Trust
-from tracker_raft.protocol.commands import BATCH_FILES_MAX, NewFile
+from tracker_raft.protocol.batches import BATCH_FILES_MAX, NewFile
 from tracker_raft.testing.namespaces import NamespaceNetwork
 
 READY_S = 60.0

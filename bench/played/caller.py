@@ -25,9 +25,9 @@ from tracker_raft.client.transport.timeouts import TimeoutPolicy, Timeouts
 from tracker_raft.client.transport.traffic import Traffic
 from tracker_raft.config import Address, MachineLimits
 from tracker_raft.errors import OutcomeUnknown, SessionExpired, Unavailable, from_wire
-from tracker_raft.protocol import commands, wire
-from tracker_raft.protocol.commands import Level, Operation
-from tracker_raft.protocol.operation import Kind
+from tracker_raft.protocol import wire
+from tracker_raft.protocol.operation import Kind, Level, Operation
+from tracker_raft.protocol.sessions import OpenSession
 
 Body = dict[str, Any]
 WINDOW_MAX = MachineLimits().session_window_max
@@ -81,7 +81,7 @@ class Caller:
 
     async def _open_session(self, write: Call) -> RequestSession:
         secret = secrets.token_bytes(SECRET_BYTES)
-        opening = commands.OpenSession(sha256(secret).digest())
+        opening = OpenSession(sha256(secret).digest())
         body = await self._carry(Call(opening, write.deadline, is_background=write.is_background))
         self._session = RequestSession(body["session"], WINDOW_MAX, secret)
         return self._session

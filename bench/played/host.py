@@ -20,9 +20,12 @@ from tracker_raft.client.calls import invitations
 from tracker_raft.errors import NotFound, P2PError
 from tracker_raft.fleet.client.calls import placements
 from tracker_raft.fleet.client.results import AgentLease, Assignments
+from tracker_raft.fleet.protocol.agents import AgentReport
 from tracker_raft.fleet.protocol.assignment_changes import KnownRows
+from tracker_raft.fleet.protocol.placements import AwaitAssignments
 from tracker_raft.fleet.protocol.turns import SwitchState
-from tracker_raft.protocol.commands import AgentReport, AwaitAssignments, Invitations, ReadDropped
+from tracker_raft.protocol.retention import ReadDropped
+from tracker_raft.protocol.swarm import Invitations
 from tracker_raft.support.backoff import backoff_s
 
 FIRST_SOURCE = IPv4Address("127.7.0.1")

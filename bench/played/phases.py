@@ -16,7 +16,7 @@ from bench.played import records, trackers
 from bench.played.figures import Phase
 from bench.played.stage import Look
 from bench.played.trackers import Trackers
-from tracker_raft.client import TrackerClient
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.fleet.client.rollout_wait import RolloutFailed
 from tracker_raft.protocol import wire
 

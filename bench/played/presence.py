@@ -14,13 +14,9 @@ from peer.fleet.agent.signers import SIGNERS_LABEL
 from peer.transfer.announce import lease
 from tracker_raft.errors import NotFound, P2PError
 from tracker_raft.fleet.client.results import AgentLease
-from tracker_raft.protocol.commands import (
-    AgentReport,
-    JoinMany,
-    RegisterAgent,
-    Renew,
-    ReportAgent,
-)
+from tracker_raft.fleet.protocol.agents import AgentReport, ReportAgent
+from tracker_raft.fleet.protocol.copies import RegisterAgent
+from tracker_raft.protocol.swarm import JoinMany, Renew
 
 LABELS = f"{SIGNERS_LABEL}=first"
 

@@ -18,17 +18,14 @@ from peer.transfer.announce.trackers import SKIP_MAX, PeerFinder
 from peer.transfer.download.peer_search import served_pause_s
 from tracker_raft.errors import P2PError
 from tracker_raft.fleet.client.results import Assignment, Turn, turn_of
+from tracker_raft.fleet.protocol.agents import AgentReport
+from tracker_raft.fleet.protocol.copies import ready_mark
+from tracker_raft.fleet.protocol.rollouts import ReportRunning, ReportSwitch
 from tracker_raft.fleet.protocol.turns import TurnStep
 from tracker_raft.identity.tickets import RENEW_S
-from tracker_raft.protocol.commands import (
-    AgentReport,
-    FileRecord,
-    Level,
-    Peers,
-    ReportRunning,
-    ReportSwitch,
-    ready_mark,
-)
+from tracker_raft.protocol.operation import Level
+from tracker_raft.protocol.records import FileRecord
+from tracker_raft.protocol.swarm import Peers
 
 if TYPE_CHECKING:
     from bench.played.host import Host

@@ -15,9 +15,9 @@ import psutil
 
 from bench.played import keys, probe
 from bench.played.records import Records
-from tracker_raft.client import TrackerClient
-from tracker_raft.cluster import Cluster
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.cluster.launch import Launch, bring_up
+from tracker_raft.cluster.local import Cluster
 
 READY_S = 120.0
 

@@ -36,7 +36,7 @@ from peer.transfer.swarm.scheduler import Swarm
 from peer.transfer.upload.first_copies import FirstCopies, Proposals
 from peer.transfer.upload.seeder import CONNECT_AGAIN_S
 from peer.transfer.upload.slots import Slots
-from tracker_raft.protocol.commands import PeerRecord
+from tracker_raft.protocol.records import PeerRecord
 
 TICK_S = 0.25
 """How often a download looks for places to fill. The product: 0.1 s."""

@@ -14,7 +14,8 @@ from peer.transfer.announce.lease import LEASE_S, RENEWALS_PER_LEASE
 from tracker_raft.config import MachineLimits
 from tracker_raft.machine.snapshot.digest import Digest
 from tracker_raft.machine.swarm.swarm_table import SwarmTable
-from tracker_raft.protocol.commands import Complete, Join, Leave, PeerRecord, Peers
+from tracker_raft.protocol.records import PeerRecord
+from tracker_raft.protocol.swarm import Complete, Join, Leave, Peers
 from tracker_raft.versions import Features
 
 LEASE_MS = int(LEASE_S * 1000)

@@ -21,7 +21,7 @@ from bench.swarm_sim.scenario import MIB, Kind, Scenario
 from bench.swarm_sim.selections import CHOICES
 from bench.swarm_sim.tracker import RENEW_S, Tracker
 from peer.content.pieces import PieceMap
-from tracker_raft.protocol.commands import PeerRecord
+from tracker_raft.protocol.records import PeerRecord
 
 SETTLE_S = 0.005
 """Links are shared anew on this grid. Shorter than any piece takes, about the time in which TCP

@@ -43,11 +43,12 @@ from bench.harness.children import End
 from bench.tracker.attackers import KINDS
 from peer import Shared, share
 from peer.api import fetch
-from tracker_raft.client import TrackerClient
-from tracker_raft.cluster import Cluster
+from tracker_raft.client.tracker_client import TrackerClient
+from tracker_raft.cluster.local import Cluster
 from tracker_raft.cluster.state import Layout
 from tracker_raft.errors import P2PError
-from tracker_raft.protocol.commands import Level, NewFile
+from tracker_raft.protocol.batches import NewFile
+from tracker_raft.protocol.operation import Level
 
 QUIET = "quiet_"
 """Begins the names of values without the attack."""

@@ -22,10 +22,10 @@ import psutil
 
 from bench.harness import measure
 from tracker_raft.admin.backup.take import take_snapshot
-from tracker_raft.client import TrackerClient
-from tracker_raft.cluster import Cluster
+from tracker_raft.client.tracker_client import TrackerClient
+from tracker_raft.cluster.local import Cluster
 from tracker_raft.config import Address, ClientConfig
-from tracker_raft.protocol.commands import BATCH_FILES_MAX, NewFile
+from tracker_raft.protocol.batches import BATCH_FILES_MAX, NewFile
 
 KNOWN = "known"
 THREADS = 16

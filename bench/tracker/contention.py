@@ -17,8 +17,8 @@ from pathlib import Path
 import click
 
 from bench.harness import measure as harness
-from tracker_raft.client import TrackerClient
-from tracker_raft.cluster import Cluster
+from tracker_raft.client.tracker_client import TrackerClient
+from tracker_raft.cluster.local import Cluster
 from tracker_raft.errors import P2PError
 
 NAME = "models/contended"

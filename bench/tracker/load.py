@@ -24,7 +24,9 @@ import msgpack
 from bench.harness import measure
 from tracker_raft.config import PROTOCOL_VERSION, MachineLimits
 from tracker_raft.errors import Refused, from_wire
-from tracker_raft.protocol import commands, wire
+from tracker_raft.protocol import wire
+from tracker_raft.protocol.files import Publish
+from tracker_raft.protocol.operation import Level, Operation
 
 FRAME_BYTES_MAX = 1024 * 1024
 FIRST_ID = 1 << 20
@@ -115,9 +117,9 @@ _NO_TABLE: dict[int, None] = {}
 class Reads(Requests):
     """Look-ups of one name, or of the peers of one content."""
 
-    def __init__(self, operation: commands.Operation, level: commands.Level, seen: int) -> None:
+    def __init__(self, operation: Operation, level: Level, seen: int) -> None:
         body = {"id": FIRST_ID, **operation.to_wire(), "level": str(level), "deadline_ms": 5_000}
-        if level is commands.Level.SESSION:
+        if level is Level.SESSION:
             body["seen"] = seen
         self._head, self._tail = wire.encode(body, FRAME_BYTES_MAX).split(packed(FIRST_ID), 1)
 
@@ -130,7 +132,7 @@ class Writes(Requests):
 
     def __init__(self, sessions: Sequence[int], deadline_s: float) -> None:
         self._sessions = deque(_Session(number) for number in sessions)
-        publish = commands.Publish("load/00000000", bytes(32), 1, 100, PIECE_BYTES)
+        publish = Publish("load/00000000", bytes(32), 1, 100, PIECE_BYTES)
         mark = [FIRST_ID + n for n in range(4)]
         body = {
             "id": mark[0],

@@ -13,14 +13,16 @@ from collections.abc import Callable, Sequence
 from bench.harness.clients import Client, Place, Tally
 from bench.tracker.load import FIRST_ID, FRAME_BYTES_MAX, PIECE_BYTES, packed, sessions
 from tracker_raft.config import PROTOCOL_VERSION
-from tracker_raft.protocol import commands, wire
-from tracker_raft.protocol.commands import Level, Lookup, NewFile
+from tracker_raft.protocol import wire
+from tracker_raft.protocol.batches import NewFile, PublishMany
 from tracker_raft.protocol.entries import pack_operation
+from tracker_raft.protocol.files import Lookup, Publish
+from tracker_raft.protocol.operation import Level
 
 
 def logged_bytes() -> int:
     """What the log of a tracker holds for one publish of these clients, beside the name."""
-    publish = commands.Publish("n" * 16, bytes(32), 1, 100, PIECE_BYTES)
+    publish = Publish("n" * 16, bytes(32), 1, 100, PIECE_BYTES)
     return len(pack_operation(1 << 17, 1 << 17, 1 << 17, publish.to_wire())) - 16
 
 
@@ -73,7 +75,7 @@ class OurPublishes(_Ours):
         self._run = f"{random.getrandbits(32):08x}".encode()
         self._seq = 0
         content, name = bytes(range(32)), "n" * 16
-        publish = commands.Publish(name, content, 1, 100, PIECE_BYTES)
+        publish = Publish(name, content, 1, 100, PIECE_BYTES)
         id_, session_, seq, low = _MARKS
         body = {"id": id_, "session": session_, "seq": seq, "low": low, "deadline_ms": 30_000}
         frame = wire.encode({**body, **publish.to_wire()}, FRAME_BYTES_MAX)
@@ -104,7 +106,7 @@ class OurBatches(_Ours):
         self._seq = 0
         name = "n" * 16
         file = NewFile(name, b"\xff" * 32, 1, 100, PIECE_BYTES)
-        batch = commands.PublishMany.of([file._replace(name=f"{n:016}") for n in range(operations)])
+        batch = PublishMany.of([file._replace(name=f"{n:016}") for n in range(operations)])
         id_, session_, seq, low = _MARKS
         body = {"id": id_, "session": session_, "seq": seq, "low": low, "deadline_ms": 30_000}
         frame = wire.encode({**body, **batch.to_wire()}, FRAME_BYTES_MAX)

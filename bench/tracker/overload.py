@@ -22,8 +22,8 @@ import psutil
 
 from bench.harness import measure
 from bench.tracker.load import Counted, Generator, Writes, sessions
-from tracker_raft.client import TrackerClient
-from tracker_raft.cluster import Cluster
+from tracker_raft.client.tracker_client import TrackerClient
+from tracker_raft.cluster.local import Cluster
 
 FACTORS = (0.5, 1.0, 2.0, 4.0)
 SESSIONS = 900

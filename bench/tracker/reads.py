@@ -15,9 +15,10 @@ import click
 
 from bench.harness import measure as harness
 from bench.tracker.load import Generator, Reads
-from tracker_raft.client import TrackerClient
-from tracker_raft.cluster import Cluster
-from tracker_raft.protocol.commands import Level, Lookup
+from tracker_raft.client.tracker_client import TrackerClient
+from tracker_raft.cluster.local import Cluster
+from tracker_raft.protocol.files import Lookup
+from tracker_raft.protocol.operation import Level
 
 NAME = "models/read"
 

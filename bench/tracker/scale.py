@@ -36,12 +36,12 @@ from bench.tracker.our_clients import OurLookups, our_publishes
 from bench.tracker.publish import Contender
 from bench.tracker.snapshot import filled
 from tracker_raft.admin.backup.take import take_snapshot
-from tracker_raft.client import TrackerClient
-from tracker_raft.client.tracker_client import FILES_PAGE
+from tracker_raft.client.tracker_client import FILES_PAGE, TrackerClient
 from tracker_raft.config import Address
-from tracker_raft.machine import TrackerMachine
-from tracker_raft.protocol.commands import Level, List
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.protocol.entries import pack_entry, pack_publish
+from tracker_raft.protocol.files import List
+from tracker_raft.protocol.operation import Level
 from tracker_raft.support.system.young_objects import tune_garbage_collection
 
 NAME = "scale/one"

@@ -18,9 +18,9 @@ import click
 
 from bench.harness import measure
 from tracker_raft.config import Address, Member, NodeConfig
-from tracker_raft.machine import TrackerMachine
-from tracker_raft.protocol.commands import OpenSession
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.protocol.entries import pack_entry, pack_operation, pack_publish
+from tracker_raft.protocol.sessions import OpenSession
 from tracker_raft.raft.log.directory import Directory, ThreadWriter
 from tracker_raft.raft.log.segments import Identity
 from tracker_raft.raft.membership.known_identities import KnownIdentities

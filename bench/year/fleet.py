@@ -19,7 +19,7 @@ from bench.harness.homes import COMMAND, Homes, Stopped
 from bench.harness.waiting import wait_until
 from bench.year.calendar import Calendar
 from bench.year.programs import REFERENCE, VERSION_BYTES
-from peer.fleet.store import ContentStore
+from peer.fleet.store.store import ContentStore
 
 SWITCH: Final = 'grep good "$P2P_SWITCH_PATH/label" > "$HOME/new" && mv "$HOME/new" "$HOME/serves"'
 DISK_BYTES: Final = 20 * VERSION_BYTES

@@ -13,7 +13,7 @@ import click
 
 from tracker_raft.cli.common import check_no_path
 from tracker_raft.errors import BadRequest, LocalError
-from tracker_raft.protocol.commands import check_new_name, parse_content_hex, split_reference
+from tracker_raft.protocol.fields import check_new_name, parse_content_hex, split_reference
 from tracker_raft.support.system.streams import as_text
 
 Callback = Callable[[click.Context, click.Parameter, Any], Any]

@@ -23,8 +23,8 @@ import click
 
 from peer.cli.demo_actors import PIECE_BYTES, WRITES, Acknowledged, PeerProcess, WritingClient
 from tracker_raft.cli.common import EXIT_FAILED, emit_json, given_path, json_option
-from tracker_raft.client import TrackerClient
-from tracker_raft.cluster import Cluster
+from tracker_raft.client.tracker_client import TrackerClient
+from tracker_raft.cluster.local import Cluster
 from tracker_raft.errors import LocalError
 from tracker_raft.support.output.printing import echo
 from tracker_raft.support.output.units import size

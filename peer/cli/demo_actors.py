@@ -16,7 +16,7 @@ from peer.files import hash_cache
 from peer.files.destination import partials_at
 from peer.files.partial import allocated_bytes
 from peer.tasks import Scope, interrupted_by
-from tracker_raft.client import TrackerClient
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.cluster.command_process import CommandProcess
 from tracker_raft.errors import P2PError
 from tracker_raft.support.structs import dataclass

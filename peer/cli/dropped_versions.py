@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 
-from tracker_raft.client import TrackerClient
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.errors import P2PError
-from tracker_raft.protocol.commands import VERSIONS_KEPT_MAX, FileRecord
+from tracker_raft.protocol.records import FileRecord
+from tracker_raft.protocol.retention import VERSIONS_KEPT_MAX
 from tracker_raft.support.output.hints import quoted_command
 from tracker_raft.support.output.printing import echo
 from tracker_raft.support.output.units import first_few

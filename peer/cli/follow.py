@@ -29,7 +29,7 @@ from tracker_raft.cli.common import check_no_path, downloads_dir, emit_json, err
 from tracker_raft.cli.selection import settings_given, trackers_option
 from tracker_raft.cli.value_types import time_option
 from tracker_raft.errors import P2PError
-from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.output.printing import echo
 from tracker_raft.support.system import outputs
 from tracker_raft.support.system.stopping import stopped_by_signals

@@ -9,8 +9,9 @@ from peer.cli.path_hints import get_command
 from peer.fetching.folder_search import FoundFile, search
 from peer.node import Peer
 from peer.transfer.download.downloader import NoSource
-from tracker_raft.client import OriginState, TrackerClient
-from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.client.tracker_client import TrackerClient
+from tracker_raft.origins.client import OriginState
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.settings import Settings
 from tracker_raft.support.output.printing import echo, print_table
 from tracker_raft.support.output.units import size

@@ -18,18 +18,15 @@ from peer.origins.cli_names import bound_names, origin_json, origin_row, unbound
 from tracker_raft.cli.common import check_no_path, emit_json, json_option, prefix_argument
 from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.cli.value_types import VersionNumber, time_option
-from tracker_raft.client import OriginState, Placement, Rollout, TrackerClient
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.client.unserved import CONTENTS_MAX, without_seeder
 from tracker_raft.errors import BadRequest, LocalError, NotFound
+from tracker_raft.fleet.client.results import Placement, Rollout
 from tracker_raft.fleet.client.shortfalls import Shortfall, shortfalls
-from tracker_raft.protocol.commands import (
-    FileRecord,
-    Level,
-    PeerRecord,
-    parse_content_hex,
-    split_reference,
-    split_version,
-)
+from tracker_raft.origins.client import OriginState
+from tracker_raft.protocol.fields import parse_content_hex, split_reference, split_version
+from tracker_raft.protocol.operation import Level
+from tracker_raft.protocol.records import FileRecord, PeerRecord
 from tracker_raft.support.output.printing import echo, echo_lines, print_table
 from tracker_raft.support.output.units import size
 from tracker_raft.support.values import hex_digits

@@ -22,7 +22,7 @@ from peer.node import Peer
 from tracker_raft.cli.common import ARGUMENTS
 from tracker_raft.cli.selection import cluster_meant, settings_given
 from tracker_raft.errors import P2PError
-from tracker_raft.protocol.commands import parse_content_hex
+from tracker_raft.protocol.fields import parse_content_hex
 from tracker_raft.support.output.escape import has_hidden
 from tracker_raft.support.output.hints import SELECTING, command_line
 from tracker_raft.support.output.printing import with_typed_options

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import click
 
-from tracker_raft.client import OriginState
 from tracker_raft.errors import BadRequest
+from tracker_raft.origins.client import OriginState
 from tracker_raft.origins.protocol.placed_repos import repo_url
-from tracker_raft.protocol.commands import NAME_BYTES_MAX, FileRecord, check_text
+from tracker_raft.protocol.fields import NAME_BYTES_MAX
 from tracker_raft.protocol.name_patterns import NamePattern, has_wildcard
+from tracker_raft.protocol.records import FileRecord
+from tracker_raft.support.checks import check_text
 from tracker_raft.support.output.hints import command_line
 from tracker_raft.support.system.streams import as_text
 

@@ -8,7 +8,7 @@ from contextlib import suppress
 from peer.node import Peer
 from tracker_raft.client.unserved import unserved
 from tracker_raft.errors import LocalError, P2PError
-from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.output.printing import echo
 
 CURE = "Run 'share --replace' to publish them as a new version, with --watch for later edits too"

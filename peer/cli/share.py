@@ -41,8 +41,10 @@ from tracker_raft.cli.selection import trackers_option
 from tracker_raft.cli.value_types import VersionNumber
 from tracker_raft.client.trust.decision import KEY_CHARS_MIN
 from tracker_raft.errors import Conflict, Contended, P2PError
-from tracker_raft.protocol.commands import BATCH_FILES_MAX, FileRecord, check_tag
+from tracker_raft.protocol.batches import BATCH_FILES_MAX
+from tracker_raft.protocol.fields import check_tag
 from tracker_raft.protocol.meta import Metadata
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.protocol.signatures import Signature
 from tracker_raft.support.output.printing import echo
 from tracker_raft.support.output.units import size

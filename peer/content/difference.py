@@ -29,7 +29,7 @@ from peer.content.editing import edited, spliced
 from peer.content.manifest import LIMITS, FileEntry, Manifest, Symlink, scalar_unpacker
 from peer.content.pieces import HASH_BYTES
 from tracker_raft.errors import BadRequest
-from tracker_raft.protocol.commands import check_int
+from tracker_raft.protocol.fields import check_int
 from tracker_raft.support.structs import dataclass
 
 T = TypeVar("T")

@@ -42,7 +42,7 @@ import msgpack
 from peer.content.pieces import HASH_BYTES, PieceMap
 from peer.limits import ManifestLimits
 from tracker_raft.errors import BadRequest, TooLarge
-from tracker_raft.protocol.commands import check_int
+from tracker_raft.protocol.fields import check_int
 from tracker_raft.support.as_json import AsJson, json_ready
 from tracker_raft.support.checks import is_plain_path
 from tracker_raft.support.structs import dataclass

@@ -6,7 +6,7 @@ from typing import Final
 
 from peer.content.manifest import FileEntry, Kind, Manifest, content_id
 from peer.content.pieces import HASH_BYTES
-from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.records import FileRecord
 
 LINKS_MAX: Final = 40
 """The most symbolic links that are followed for one path, as in Linux."""

@@ -29,7 +29,8 @@ from peer.files.local_copy import LocalCopy
 from peer.progress import Fetched
 from peer.transfer.download.request import FetchRequest, Resolved, ResolvedRequest
 from tracker_raft.errors import BadRequest, P2PError
-from tracker_raft.protocol.commands import FileRecord, split_reference
+from tracker_raft.protocol.fields import split_reference
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 if TYPE_CHECKING:

@@ -36,7 +36,8 @@ from peer.transfer.download.downloader import Cancelled, NoSource
 from peer.transfer.download.request import FetchRequest, Resolved, ResolvedRequest
 from peer.transfer.download.time_limits import for_trackers
 from tracker_raft.errors import BadRequest, LocalError, NotFound
-from tracker_raft.protocol.commands import FileRecord, parse_content_hex
+from tracker_raft.protocol.fields import parse_content_hex
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.output.hints import quoted_command
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system.late_imports import LATE_IMPORT

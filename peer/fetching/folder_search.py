@@ -21,8 +21,8 @@ from peer.tasks.pool import Pool
 from peer.transfer.download.downloader import Cancelled, DownloadOptions, NoSource
 from peer.transfer.download.request import FetchRequest
 from tracker_raft.errors import P2PError
-from tracker_raft.protocol.commands import FileRecord
 from tracker_raft.protocol.name_patterns import NamePattern
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.as_json import AsJson
 from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system.cancel import interrupted_by, interrupting

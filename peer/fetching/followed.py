@@ -18,7 +18,7 @@ from peer.files.written import WrittenVersions
 from peer.progress import Fetched
 from peer.transfer.download.request import ResolvedRequest
 from tracker_raft.errors import LocalError
-from tracker_raft.protocol.commands import ContentId
+from tracker_raft.protocol.fields import ContentId
 
 
 def _check_stop(request: ResolvedRequest) -> None:

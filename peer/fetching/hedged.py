@@ -14,7 +14,7 @@ from typing import Final
 from peer.tasks import Cancel, Scope, interrupted_by
 from peer.trackers import Trackers
 from tracker_raft.errors import Refused
-from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.system.cancel import interrupting
 
 HEAD_START: Final = 0.2

@@ -15,12 +15,8 @@ from peer.content.tree import is_one_file
 from peer.trackers import Trackers
 from peer.transfer.download.request import FetchRequest
 from tracker_raft.errors import BadRequest, NotFound, P2PError
-from tracker_raft.protocol.commands import (
-    NAME_BYTES_MAX,
-    FileRecord,
-    parse_content_hex,
-    split_reference,
-)
+from tracker_raft.protocol.fields import NAME_BYTES_MAX, parse_content_hex, split_reference
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.checks import is_plain_path
 from tracker_raft.support.system import real_time as time
 

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from peer.transfer.download.downloader import Download
     from peer.transfer.download.interfaces import FindPeers, PieceSource
     from peer.transfer.download.request import FetchRequest, Resolved, ResolvedRequest
-    from tracker_raft.protocol.commands import FileRecord, PeerRecord
+    from tracker_raft.protocol.records import FileRecord, PeerRecord
 
 
 class Binding(Protocol):

@@ -26,7 +26,7 @@ from peer.progress import Fetched
 from peer.trackers import Trackers
 from peer.transfer.download.request import FetchRequest, ResolvedRequest
 from tracker_raft.errors import P2PError
-from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.output.last_resort import always_heard
 
 ASK_S: Final = 1.0

@@ -17,7 +17,8 @@ from peer.trackers import Trackers
 from peer.transfer.download.downloader import NoSource
 from peer.transfer.download.request import FetchRequest
 from tracker_raft.errors import LocalError, P2PError
-from tracker_raft.protocol.commands import FileRecord, parse_content_hex
+from tracker_raft.protocol.fields import parse_content_hex
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.output.units import first_few
 
 WAIT_PART: Final = 1 / 2

@@ -34,12 +34,8 @@ from peer.transfer.download.downloader import Cancelled, NoSource
 from peer.transfer.download.name_watch import NameWatch, Silence
 from peer.transfer.download.request import FetchRequest, Resolved
 from tracker_raft.errors import Busy, NotTrusted, P2PError
-from tracker_raft.protocol.commands import (
-    FileRecord,
-    PeerRecord,
-    parse_content_hex,
-    split_reference,
-)
+from tracker_raft.protocol.fields import parse_content_hex, split_reference
+from tracker_raft.protocol.records import FileRecord, PeerRecord
 from tracker_raft.support.lateness import PATIENCE_MAX_S, PATIENCE_S
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system.late_imports import LATE_IMPORT

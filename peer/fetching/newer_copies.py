@@ -24,7 +24,7 @@ from typing import TYPE_CHECKING, Final
 from peer.content.paths import entry_at
 from peer.files.destination import NewerCopy, is_vacant
 from tracker_raft.errors import NotFound
-from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.records import FileRecord
 
 if TYPE_CHECKING:
     from peer.content.manifest import Manifest

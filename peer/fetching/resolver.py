@@ -43,7 +43,8 @@ from tracker_raft.errors import (
     Unavailable,
 )
 from tracker_raft.identity.signer_trust import SignerTrust
-from tracker_raft.protocol.commands import FileRecord, parse_content_hex, split_reference
+from tracker_raft.protocol.fields import parse_content_hex, split_reference
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.output.units import duration
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system.user_dirs import user_state

@@ -27,8 +27,8 @@ from peer.transfer.download.request import FetchRequest, ResolvedRequest
 from peer.transfer.download.time_limits import carried_over
 from peer.transfer.protocol.tls import PeerTls
 from tracker_raft.errors import BadRequest, P2PError, Unavailable
-from tracker_raft.protocol.commands import PeerRecord
 from tracker_raft.protocol.fields import LABEL_BYTES_MAX
+from tracker_raft.protocol.records import PeerRecord
 from tracker_raft.settings import Settings
 from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system.late_imports import LATE_IMPORT

@@ -29,7 +29,7 @@ from peer.progress import Fetched
 from peer.transfer.download.downloader import Cancelled
 from peer.transfer.download.request import ResolvedRequest
 from tracker_raft.errors import LocalError, NotFound, P2PError
-from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 ASK_S: Final = 2.0

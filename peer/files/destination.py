@@ -35,7 +35,8 @@ from typing import TYPE_CHECKING
 from peer.files.mounts import is_mount_point, keeps_modes, keeps_names, mount_below, type_name
 from peer.files.volume import takes_files
 from tracker_raft.errors import BadRequest, LocalError
-from tracker_raft.protocol.commands import FileRecord, parse_content_hex, split_reference
+from tracker_raft.protocol.fields import parse_content_hex, split_reference
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.system.late_imports import LATE_IMPORT
 from tracker_raft.support.system.streams import UTF8_HINT
 

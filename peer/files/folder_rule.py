@@ -34,7 +34,7 @@ from peer.files.local_copy import LocalCopy
 from peer.files.ownership import Ownership, files
 from peer.files.records import was_shared
 from peer.files.survey import Survey
-from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.output.last_resort import always_heard
 from tracker_raft.support.output.units import first_few
 

@@ -20,7 +20,8 @@ from peer.files.scanned import Scanned
 from peer.files.volume import Volume, volume_at
 from peer.progress import Fetched, Progress
 from tracker_raft.errors import LocalError, P2PError
-from tracker_raft.protocol.commands import ContentId, FileRecord
+from tracker_raft.protocol.fields import ContentId
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system.late_imports import LATE_IMPORT

@@ -9,7 +9,8 @@ from typing import Protocol
 from peer.content.manifest import LIMITS, Kind, Symlink
 from peer.content.pieces import HASH_BYTES
 from tracker_raft.errors import BadRequest, TooLarge
-from tracker_raft.protocol.commands import BATCH_FILES_MAX, check_new_name
+from tracker_raft.protocol.batches import BATCH_FILES_MAX
+from tracker_raft.protocol.fields import check_new_name
 
 ENTRY_BYTES_MIN = 6
 """The fewest bytes that a file's entry takes in a manifest, without its path and hashes."""

@@ -10,7 +10,7 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, cast
 
-import tracker_raft.client
+import tracker_raft
 from peer.fetching.calls import PeerCalls, content_of, ends_at_close
 from peer.fetching.cancelling import cancellable
 from peer.fleet.fetching.bad_releases import has_halted
@@ -20,8 +20,8 @@ from peer.tasks import Cancel
 from peer.tasks.foreign import cancelled_by
 from peer.transfer.download.request import Resolved
 from tracker_raft.client.references import Reference, reference_of
-from tracker_raft.protocol.commands import FileRecord
 from tracker_raft.protocol.meta import Meta
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.settings import Settings
 from tracker_raft.support.arguments import Duration, Selector, as_text, in_seconds
 from tracker_raft.support.system.late_imports import LATE_IMPORT
@@ -29,7 +29,7 @@ from tracker_raft.support.system.late_imports import LATE_IMPORT
 if TYPE_CHECKING:
     from peer.fleet.pushing import Pushed
     from peer.fleet.pushing.interfaces import PushingPeer
-    from peer.fleet.store import ContentStore
+    from peer.fleet.store.store import ContentStore
     from peer.following.options import HasHalted
 
 
@@ -63,7 +63,7 @@ class FleetCalls(PeerCalls):
         remove: str | Sequence[str] = (),
         expect: int | None = None,
         replace: bool = False,
-        progress: Callable[[tracker_raft.client.VersionCopies], object] | None = None,
+        progress: Callable[[tracker_raft.VersionCopies], object] | None = None,
         deadline_s: Duration | None = None,
         cancel: threading.Event | None = None,
     ) -> Pushed:

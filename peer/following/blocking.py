@@ -14,9 +14,9 @@ from peer.following.replaced import ReplacedInPlace
 from peer.following.start import checked_for
 from peer.progress import Fetched, Progress
 from peer.tasks import Cancel
-from tracker_raft.client import TrackerClient
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.errors import Forbidden, P2PError
-from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.records import FileRecord
 
 
 def follow(

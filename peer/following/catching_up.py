@@ -19,7 +19,8 @@ from typing import Final
 
 from peer.following.lagging import Course, Seen, next_course
 from tracker_raft.protocol.changes import REMOVED, VERSION_REMOVED, Change
-from tracker_raft.protocol.commands import FileRecord, split_reference
+from tracker_raft.protocol.fields import split_reference
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.lateness import PATIENCE_S
 
 STARVED_S: Final = 1.0

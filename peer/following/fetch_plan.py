@@ -19,7 +19,7 @@ from __future__ import annotations
 from enum import Enum, auto
 from typing import Final, NamedTuple
 
-from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.records import FileRecord
 
 ORIGIN_RETRY_S: Final = 5.0
 ORIGIN_RETRY_MAX_S: Final = 300.0

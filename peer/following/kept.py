@@ -14,7 +14,7 @@ import msgpack
 from peer.following.options import LOG
 from peer.progress import Fetched
 from tracker_raft.errors import P2PError
-from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system.own_files import make_directories, open_own, write_whole
 

@@ -23,7 +23,7 @@ from peer.following.versions import Failure, Versions
 from peer.progress import Fetched
 from peer.tasks import Cancel
 from peer.transfer.download.request import FetchRequest
-from tracker_raft.client import TrackerClient
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.client.transport.outages import (
     NO_ANSWER,
     RETRY_S,
@@ -32,7 +32,7 @@ from tracker_raft.client.transport.outages import (
     reporting_outages,
 )
 from tracker_raft.errors import Forbidden, NoTracker, NotTrusted, P2PError, Refused
-from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.output.hints import complete
 from tracker_raft.support.system.cancel import interrupted_by
 

@@ -17,10 +17,10 @@ from peer.tasks.path_watch import PathWatch
 from peer.transfer.download.downloader import DownloadOptions
 from peer.transfer.download.name_watch import RETRY_S, NameWatch
 from peer.transfer.download.request import FetchRequest, Resolved
-from tracker_raft.client import TrackerClient
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.client.trust.decision import ANYBODY, signers_of
 from tracker_raft.errors import NotFound, P2PError
-from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.system import real_time as time
 
 PAUSE_MAX_S: Final = 30.0

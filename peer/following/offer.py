@@ -24,7 +24,7 @@ from peer.following.options import FollowOptions
 from peer.following.serving import Copy, Serving
 from peer.progress import Fetched, Seeding, with_seeding
 from tracker_raft.errors import P2PError
-from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.records import FileRecord
 
 ASK_S: Final = 2.0
 

@@ -10,10 +10,10 @@ from typing import Final, Protocol
 
 from peer.fetching.fetcher import Fetcher
 from peer.progress import Progress
-from tracker_raft.client import TrackerClient
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.errors import P2PError
-from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.output.last_resort import always_heard
 
 LOG: Final = always_heard(logging.getLogger("peer.following"))

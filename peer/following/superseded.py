@@ -17,7 +17,7 @@ from peer.transfer.download.downloader import Cancelled
 from peer.transfer.download.name_watch import NameWatch, Silence
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.errors import NotFound, P2PError
-from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.system import real_time as time
 
 LOOK_S: Final = 1.0

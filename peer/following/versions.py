@@ -24,9 +24,10 @@ from peer.progress import Fetched
 from peer.tasks import Cancel
 from peer.transfer.download.downloader import DownloadOptions
 from peer.transfer.download.request import FetchRequest
-from tracker_raft.client import TrackerClient
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.errors import BadRequest, LocalError, NotTrusted, P2PError
-from tracker_raft.protocol.commands import PIECE_BYTES_MIN, ContentId, FileRecord
+from tracker_raft.protocol.fields import PIECE_BYTES_MIN, ContentId
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.system import real_time as time
 
 DELETED_S: Final = 10.0, 200

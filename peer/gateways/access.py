@@ -8,7 +8,7 @@ from typing import Final
 
 from tracker_raft.config import Address
 from tracker_raft.errors import Forbidden
-from tracker_raft.protocol.commands import parse_content_hex
+from tracker_raft.protocol.fields import parse_content_hex
 from tracker_raft.support.http.messages import Request, is_own_host
 from tracker_raft.support.net.local_users import is_own_user
 from tracker_raft.support.structs import dataclass

@@ -22,7 +22,7 @@ from peer.gateways.polls import Ask, Poll
 from peer.trackers import Trackers
 from peer.transfer.download.downloader import NoSource
 from tracker_raft.errors import NotFound, P2PError
-from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.protocol.signatures import time_of
 from tracker_raft.support.bounded import put_newest
 from tracker_raft.support.structs import dataclass

@@ -28,8 +28,8 @@ from peer.fleet.agent.ownership import listening_for_servers
 from peer.fleet.agent.shared_layers import warn_of_sharing
 from peer.fleet.agent.shell_commands import check_commands, shell_commands
 from peer.fleet.agent_socket.location import WORKERS_SOCKET
-from peer.fleet.store import ContentStore
 from peer.fleet.store.local.directory import Readers, with_servers
+from peer.fleet.store.store import ContentStore
 from peer.gateways.http.health_route import HealthRoute
 from peer.gateways.http.interface import Interface
 from peer.gateways.http.worker_routes import with_workers

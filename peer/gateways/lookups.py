@@ -15,7 +15,7 @@ from peer.tasks import Cancel, Scope, Slots
 from peer.transfer.download.downloader import DownloadOptions
 from peer.transfer.download.request import FetchRequest, Resolved
 from tracker_raft.errors import Unavailable
-from tracker_raft.protocol.commands import parse_content_hex
+from tracker_raft.protocol.fields import parse_content_hex
 from tracker_raft.support.system import real_time as time
 
 AT_ONCE_MAX: Final = 4

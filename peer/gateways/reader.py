@@ -24,7 +24,7 @@ from peer.content.manifest import Manifest
 from peer.fetching.fetcher import Fetcher
 from peer.fleet.fetching.keeping import BYTES_MIN, keep_file
 from peer.fleet.fetching.source import AgentAndStore
-from peer.fleet.store import ContentStore
+from peer.fleet.store.store import ContentStore
 from peer.gateways.lookups import Lookups
 from peer.gateways.references import meanings
 from peer.progress import Fetched
@@ -37,7 +37,8 @@ from peer.transfer.download.arriving import ArrivingFile, arrived_store
 from peer.transfer.download.downloader import Download
 from peer.transfer.download.request import FetchRequest, Resolved
 from tracker_raft.errors import Busy, LocalError, NotFound, P2PError
-from tracker_raft.protocol.commands import FileRecord, parse_content_hex
+from tracker_raft.protocol.fields import parse_content_hex
+from tracker_raft.protocol.records import FileRecord
 
 REFUSED_S: Final = 60.0
 """How long the files of a directory are read from peers after the store could not take it."""

@@ -11,7 +11,7 @@ from contextlib import suppress
 from typing import Final
 
 from tracker_raft.errors import BadRequest
-from tracker_raft.protocol.commands import parse_content_hex, split_reference
+from tracker_raft.protocol.fields import parse_content_hex, split_reference
 
 DIVISIONS_MAX: Final = 16
 """The most segments that a name without a tag may have if a file's path follows it."""

@@ -13,8 +13,8 @@ from peer.origins.pushing.urls import UrlPublication
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.errors import BadRequest
 from tracker_raft.origins.protocol.image_names import names_a_registry
-from tracker_raft.origins.protocol.operations import READERS
-from tracker_raft.protocol.commands import check_new_name, check_new_url, content_bytes
+from tracker_raft.origins.protocol.operations import READERS, check_new_url
+from tracker_raft.protocol.fields import check_new_name, content_bytes
 from tracker_raft.protocol.meta import Meta
 from tracker_raft.support.arguments import Duration, Rate, in_bytes_s, in_seconds
 

@@ -32,10 +32,11 @@ from peer.transfer.download.downloader import Cancelled, Download, DownloadOptio
 from peer.transfer.download.interfaces import PieceSource
 from peer.transfer.download.request import FetchRequest, Resolved, ResolvedRequest
 from peer.transfer.download.time_limits import MORE_TIME, for_agent
-from tracker_raft.client import OriginState
 from tracker_raft.errors import NotFound, Unavailable
-from tracker_raft.protocol.commands import PIECE_BYTES_MIN, ContentId, FileRecord, parse_content_hex
+from tracker_raft.origins.client import OriginState
+from tracker_raft.protocol.fields import PIECE_BYTES_MIN, ContentId, parse_content_hex
 from tracker_raft.protocol.meta import origin_note
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.system.cancel import Cancel, interrupting
 from tracker_raft.support.system.late_imports import LATE_IMPORT
 

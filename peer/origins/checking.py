@@ -9,7 +9,7 @@ from peer.files.store import PieceFiles
 from peer.origins.draft import digest_bytes, matches_digest
 from peer.origins.files import OriginError
 from peer.support.file_buffer import file_buffer
-from tracker_raft.client import OriginState
+from tracker_raft.origins.client import OriginState
 
 
 def check_expected(store: PieceFiles, state: OriginState) -> None:

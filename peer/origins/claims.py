@@ -17,8 +17,8 @@ from peer.origins.files import LEAST_BYTES_S, Pause
 from peer.origins.offers import Reading
 from peer.tasks import Scope, interrupted_by
 from peer.trackers import Trackers
-from tracker_raft.client import OriginState, PartClaim
 from tracker_raft.errors import P2PError
+from tracker_raft.origins.client import OriginState, PartClaim
 from tracker_raft.support.net.least_rate import Lag
 
 STALL_S: Final = 60.0

@@ -13,14 +13,10 @@ from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.cli.value_types import DIGEST, RATE, time_option
 from tracker_raft.fleet.cli.rollout import headline, warn_of_uncounted
 from tracker_raft.origins.protocol.image_names import names_a_registry
-from tracker_raft.origins.protocol.operations import READERS, READERS_MAX
-from tracker_raft.protocol.commands import (
-    OWN_KEPT_MAX,
-    check_new_name,
-    check_new_url,
-    check_tag,
-)
+from tracker_raft.origins.protocol.operations import READERS, READERS_MAX, check_new_url
+from tracker_raft.protocol.fields import check_new_name, check_tag
 from tracker_raft.protocol.meta import Metadata
+from tracker_raft.protocol.retention import OWN_KEPT_MAX
 from tracker_raft.support.output.hints import quoted_command
 from tracker_raft.support.output.printing import echo, with_typed_options
 from tracker_raft.support.system.late_imports import LATE_IMPORT

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from typing import Any
 
-from tracker_raft.client import OriginState, TrackerClient
 from tracker_raft.client.features import if_supported
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.errors import BadRequest, NotFound
+from tracker_raft.origins.client import OriginState
 from tracker_raft.origins.protocol.placed_repos import is_repo, repo_url
-from tracker_raft.protocol.commands import Level
+from tracker_raft.protocol.operation import Level
 from tracker_raft.support.output.units import size
 
 

@@ -62,9 +62,9 @@ from peer.tasks.scope import Closing
 from peer.trackers import Trackers
 from peer.transfer.download import time_limits
 from peer.transfer.download.downloader import TICK_S, Cancelled, Download
-from tracker_raft.client import OriginState, PartClaim
 from tracker_raft.errors import LocalError, NotFound, P2PError
-from tracker_raft.protocol.commands import ContentId
+from tracker_raft.origins.client import OriginState, PartClaim
+from tracker_raft.protocol.fields import ContentId
 from tracker_raft.protocol.meta import NO_META
 from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system import real_time as time

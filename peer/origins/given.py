@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from peer.origins.files import Origin
 from peer.tasks import Scope
-from tracker_raft.client import OriginState
+from tracker_raft.origins.client import OriginState
 from tracker_raft.support.structs import dataclass
 
 

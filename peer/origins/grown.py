@@ -13,8 +13,8 @@ from typing import Final
 from peer.origins.draft import draft_of, listing_id
 from peer.origins.files import OriginFile
 from peer.origins.sameness import without_hints
-from tracker_raft.protocol.commands import FileRecord
 from tracker_raft.protocol.meta import origin_note
+from tracker_raft.protocol.records import FileRecord
 
 STEPS_MAX: Final = 300_000
 """The most sets of added files that are summed, and about the most files that are compared."""

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 from peer.tasks.scope import Scope
 from peer.trackers import Trackers
 from tracker_raft.errors import P2PError
-from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.records import FileRecord
 
 if TYPE_CHECKING:
     from peer.origins.spool import Spool

@@ -12,7 +12,7 @@ from peer.tasks.scope import Scope
 from peer.transfer.download.downloader import Download, NoSource
 from peer.transfer.download.interfaces import FindPeers, SomePeers
 from tracker_raft.errors import P2PError
-from tracker_raft.protocol.commands import FileRecord, PeerRecord
+from tracker_raft.protocol.records import FileRecord, PeerRecord
 from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 QUIET_S: Final = 1.0

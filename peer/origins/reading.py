@@ -25,8 +25,8 @@ from peer.origins.interfaces import PieceTaker
 from peer.support.throttle import Throttle
 from peer.tasks import Cancel, interrupted_by
 from peer.trackers import Trackers
-from tracker_raft.client import OriginState, PartClaim
 from tracker_raft.errors import P2PError
+from tracker_raft.origins.client import OriginState, PartClaim
 from tracker_raft.support.system import real_time as time
 
 REPORT_S: Final = 0.25

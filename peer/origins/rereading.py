@@ -26,7 +26,7 @@ from peer.origins.turns import turn
 from peer.origins.whole import LoneReader, reading_alone
 from peer.transfer.download.downloader import Cancelled, Download
 from tracker_raft.errors import LocalError, P2PError
-from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.records import FileRecord
 
 ANNOUNCED_S: Final = 3.0
 """The time in which the host that has just read the origin becomes known as a peer."""

@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from peer.trackers import Trackers
     from peer.transfer.announce.service import SharingService
     from peer.transfer.download.interfaces import FindPeers, PieceSource
-    from tracker_raft.protocol.commands import FileRecord
+    from tracker_raft.protocol.records import FileRecord
 
 ASK_S: Final = 2.0
 

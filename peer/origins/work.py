@@ -43,7 +43,6 @@ from peer.support.boundary import BOUNDARY
 from peer.tasks import Scope, interrupted_by
 from peer.tasks.foreign import call_aside
 from peer.trackers import Trackers
-from tracker_raft.client import OriginState, OriginUpdate, PartClaim
 from tracker_raft.errors import (
     BadRequest,
     Conflict,
@@ -53,7 +52,8 @@ from tracker_raft.errors import (
     P2PError,
     Unavailable,
 )
-from tracker_raft.protocol.commands import Level
+from tracker_raft.origins.client import OriginState, OriginUpdate, PartClaim
+from tracker_raft.protocol.operation import Level
 
 AHEAD_MAX: Final = 15
 """The most parts that a reader claims beyond the next one, to save requests."""

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from _typeshed import WriteableBuffer
 
     from peer.reading.file import VerifiedFile
-    from tracker_raft.protocol.commands import FileRecord
+    from tracker_raft.protocol.records import FileRecord
 
 BUFFER_BYTES = 64 * 1024
 

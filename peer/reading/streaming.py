@@ -28,7 +28,7 @@ from peer.tasks.foreign import cancelled_after
 from peer.transfer.download.downloader import Cancelled, NoSource
 from peer.transfer.download.request import FetchRequest, ResolvedRequest
 from tracker_raft.errors import BadRequest, Damaged, P2PError, Unavailable
-from tracker_raft.protocol.commands import ContentId
+from tracker_raft.protocol.fields import ContentId
 from tracker_raft.support.output.units import first_few
 from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system.cancel import interrupted_by

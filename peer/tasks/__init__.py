@@ -22,27 +22,18 @@
 The one cancellation token is :class:`~tracker_raft.support.system.cancel.Cancel`.
 """
 
-from typing import TYPE_CHECKING
-
 from peer.tasks.jobs import Job, Jobs
 from peer.tasks.pool import Pool
 from peer.tasks.runner import Runner
 from peer.tasks.scope import Loop, Scope
 from peer.tasks.waiting import Slots, result_of, wait_for
-from tracker_raft.support import exports
 from tracker_raft.support.system.cancel import Cancel, interrupted_by
-
-if TYPE_CHECKING:
-    from peer.tasks.path_watch import PathWatch
-else:
-    __getattr__, _, _ = exports.attach(__name__, {"path_watch": "PathWatch"})
 
 __all__ = [
     "Cancel",
     "Job",
     "Jobs",
     "Loop",
-    "PathWatch",
     "Pool",
     "Runner",
     "Scope",

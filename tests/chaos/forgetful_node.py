@@ -6,7 +6,7 @@ import os
 import sys
 
 from tracker_raft.config import MachineLimits
-from tracker_raft.machine import TrackerMachine
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.testing.node import run
 
 if __name__ == "__main__":

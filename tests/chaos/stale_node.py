@@ -5,7 +5,7 @@ from __future__ import annotations
 import sys
 from unittest.mock import patch
 
-from tracker_raft.protocol.commands import Level
+from tracker_raft.protocol.operation import Level
 from tracker_raft.raft.proposals.read_index import Reads
 from tracker_raft.testing.node import run
 

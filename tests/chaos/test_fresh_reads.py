@@ -11,7 +11,8 @@ from raw_client import Raw
 from waiting import LIMIT_S, wait_until
 
 from tracker_raft import TrackerClient
-from tracker_raft.protocol.commands import Level, Lookup
+from tracker_raft.protocol.files import Lookup
+from tracker_raft.protocol.operation import Level
 from tracker_raft.testing import ChaosCluster, isolate, kill, pause, placeholder
 
 pytestmark = pytest.mark.full

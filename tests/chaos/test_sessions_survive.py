@@ -11,7 +11,10 @@ from raw_client import Raw
 from waiting import succeeding, wait_until
 
 from tracker_raft import Cluster, TrackerClient
-from tracker_raft.protocol.commands import NewFile, OpenSession, Operation, Publish
+from tracker_raft.protocol.batches import NewFile
+from tracker_raft.protocol.files import Publish
+from tracker_raft.protocol.operation import Operation
+from tracker_raft.protocol.sessions import OpenSession
 from tracker_raft.testing import ChaosCluster, kill, placeholder
 
 pytestmark = pytest.mark.full

@@ -5,7 +5,7 @@ from releases import ROOT, Release
 
 from tracker_raft.errors import Unsupported
 from tracker_raft.fleet.server.requests import AgentRequests
-from tracker_raft.protocol.commands import Remove
+from tracker_raft.protocol.files import Remove
 from tracker_raft.server.requests import _check_fields_allowed
 from tracker_raft.versions import NEWEST, Features
 

@@ -7,7 +7,8 @@ from patient_status import patient_status  # noqa: F401 a fixture
 from releases import LIMIT_S, ROOT, Release
 
 from tracker_raft import AsyncTrackerClient, Cluster, TrackerClient
-from tracker_raft.protocol.commands import List, NewFile
+from tracker_raft.protocol.batches import NewFile
+from tracker_raft.protocol.files import List
 from tracker_raft.testing import placeholder
 
 pytestmark = [pytest.mark.extended, pytest.mark.seconds(15)]

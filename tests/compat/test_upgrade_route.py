@@ -19,7 +19,8 @@ from waiting import wait_until
 from tracker_raft import Cluster, TrackerClient, versions
 from tracker_raft.config import MachineLimits, SnapshotPolicy
 from tracker_raft.errors import UnknownOperation, Unsupported
-from tracker_raft.protocol.commands import NewFile, Publish
+from tracker_raft.protocol.batches import NewFile
+from tracker_raft.protocol.files import Publish
 from tracker_raft.testing import Workload, judge, placeholder, replay
 from tracker_raft.testing.evidence import Observations
 from tracker_raft.testing.replay import CHANGES, SWARM

@@ -6,7 +6,7 @@ import time
 
 from peer import Peer
 from peer.node import fetcher_of
-from tracker_raft.protocol.commands import PeerRecord
+from tracker_raft.protocol.records import PeerRecord
 
 HOUR_S = 3600
 

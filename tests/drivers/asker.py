@@ -10,7 +10,7 @@ from peer.transfer.protocol import messages
 from peer.transfer.protocol.connection import Lost, PeerConnection
 from peer.transfer.protocol.messages import Answered, Hello
 from tracker_raft.config import Address
-from tracker_raft.protocol.commands import Operation
+from tracker_raft.protocol.operation import Operation
 
 
 class Asker:

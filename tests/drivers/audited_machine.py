@@ -7,8 +7,8 @@ from typing import Any
 from machine_driver import Driver, content
 
 from tracker_raft.config import MachineLimits
-from tracker_raft.machine import TrackerMachine
-from tracker_raft.protocol.commands import Audit
+from tracker_raft.machine.tracker_machine import TrackerMachine
+from tracker_raft.protocol.audit import Audit
 
 ANN, BOB = (("publisher", name, content(name).hex(), "10.0.0.7") for name in ("ann", "bob"))
 

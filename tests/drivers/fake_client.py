@@ -8,8 +8,11 @@ from dataclasses import dataclass
 from typing import Any
 
 from tracker_raft.errors import Conflict, NotFound, NoTracker
-from tracker_raft.protocol.commands import FileRecord, Level, NewFile, PeerRecord, split_version
+from tracker_raft.protocol.batches import NewFile
+from tracker_raft.protocol.fields import split_version
 from tracker_raft.protocol.name_patterns import NamePattern
+from tracker_raft.protocol.operation import Level
+from tracker_raft.protocol.records import FileRecord, PeerRecord
 
 
 @dataclass(frozen=True)

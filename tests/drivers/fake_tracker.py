@@ -21,7 +21,12 @@ from waiting import LIMIT_S
 
 from tracker_raft.config import Address
 from tracker_raft.errors import NotFound, OutcomeUnknown, P2PError, SessionExpired
-from tracker_raft.protocol import commands, wire
+from tracker_raft.protocol import wire
+from tracker_raft.protocol.files import List, Lookup, Publish, Remove
+from tracker_raft.protocol.operation_list import WRITES, parse
+from tracker_raft.protocol.records import FileRecord, PeerRecord
+from tracker_raft.protocol.sessions import CloseSession, OpenSession
+from tracker_raft.protocol.swarm import Join, Leave, Peers, Renew
 from tracker_raft.support.net import blocking_tls, tcp
 
 FRAME_BYTES_MAX = 1024 * 1024
@@ -29,7 +34,7 @@ TLS: ssl.SSLContext | None = None
 """For trackers that are given none: a whole module of tests can run with TLS."""
 LINES: dict[tuple[int, int], Line] = {}
 """The open connections of all fake trackers, by the ports of client and tracker."""
-WRITE_WORDS = {cls.op for cls in commands.WRITES}
+WRITE_WORDS = {cls.op for cls in WRITES}
 
 
 class FakeCluster:
@@ -81,26 +86,26 @@ class FakeCluster:
         return {"ok": body, "at": [self.index, 0]}
 
     def _run(self, request: wire.Message) -> dict[str, Any]:
-        match commands.parse(request):
-            case commands.OpenSession():
+        match parse(request):
+            case OpenSession():
                 self.sessions_opened += 1
                 self.sessions[self.sessions_opened] = {}
                 self.lows[self.sessions_opened] = 1
                 return {"session": self.sessions_opened, "ttl_ms": 60_000}
-            case commands.CloseSession(target):
+            case CloseSession(target):
                 self.sessions.pop(target, None)
                 return {}
-            case commands.Publish(name, content, size, manifest_bytes, piece_bytes):
+            case Publish(name, content, size, manifest_bytes, piece_bytes):
                 created = name not in self.files
-                self.files[name] = commands.FileRecord(
+                self.files[name] = FileRecord(
                     name, 1, content, size, manifest_bytes, piece_bytes
                 ).to_wire()
                 return {"file": self.files[name], "created": created}
-            case commands.Remove(name):
+            case Remove(name):
                 if name not in self.files:
                     raise NotFound(f"no file {name!r}")
                 return {"removed": [self.files.pop(name)]}
-            case commands.Lookup(name, content):
+            case Lookup(name, content):
                 found = [
                     file
                     for file in self.files.values()
@@ -109,21 +114,21 @@ class FakeCluster:
                 if not found:
                     raise NotFound(f"no file {name or content.hex()!r}")
                 return {"files": found}
-            case commands.List(prefix, after, limit):
+            case List(prefix, after, limit):
                 names = sorted(n for n in self.files if n.startswith(prefix) and n > after)
                 return {
                     "files": [self.files[name] for name in names[:limit]],
                     "more": len(names) > limit,
                 }
-            case commands.Join(lease_ms=lease_ms):
+            case Join(lease_ms=lease_ms):
                 return {"lease_ms": lease_ms}
-            case commands.Leave():
+            case Leave():
                 return {"left": 1}
-            case commands.Renew(peer):
+            case Renew(peer):
                 raise NotFound(f"no lease of {peer!r}")
-            case commands.Peers():
+            case Peers():
                 return {
-                    "peers": [commands.PeerRecord("p1", "127.0.0.1:9", True).to_wire()],
+                    "peers": [PeerRecord("p1", "127.0.0.1:9", True).to_wire()],
                     "total": 1,
                 }
             case _:

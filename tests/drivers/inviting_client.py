@@ -11,7 +11,7 @@ from waiting import LIMIT_S
 from tracker_raft.client.calls.invitations import Invitation
 from tracker_raft.config import Address
 from tracker_raft.errors import LocalError
-from tracker_raft.protocol.commands import token_for
+from tracker_raft.protocol.swarm import token_for
 
 
 class Feed:

@@ -25,7 +25,7 @@ from tracker_raft.identity.credentials import Credentials
 from tracker_raft.identity.issuer import Issuer
 from tracker_raft.identity.join_line import JoinLine
 from tracker_raft.identity.principal import AccessRole
-from tracker_raft.protocol import commands
+from tracker_raft.protocol.trackers import ReadLog
 
 WAIT_S = 60.0
 
@@ -42,7 +42,7 @@ class Host:
 
     def logged(self, operation: str) -> int:
         """How often the log has this operation."""
-        entries = self.operator.call(commands.ReadLog(1_000)).body["entries"]
+        entries = self.operator.call(ReadLog(1_000)).body["entries"]
         return sum(one["op"] == operation for row in entries for one in row.get("operations", ()))
 
 

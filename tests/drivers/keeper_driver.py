@@ -13,7 +13,7 @@ from machine_driver import Driver, publish
 
 from tracker_raft.config import SnapshotPolicy
 from tracker_raft.errors import LocalError
-from tracker_raft.machine import TrackerMachine
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.protocol.wire import Message
 from tracker_raft.raft.interfaces import Reconnect
 from tracker_raft.raft.log.directory import Directory, Done, Work

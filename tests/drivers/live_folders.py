@@ -19,7 +19,7 @@ from peer.following import looks, versions
 from peer.transfer.download import downloader
 from peer.transfer.download.request import DownloadOptions, FetchRequest
 from tracker_raft.client.calls.publishing import publish_after
-from tracker_raft.protocol.commands import Publish
+from tracker_raft.protocol.files import Publish
 from tracker_raft.protocol.meta import LIVE_KEY
 
 NAME = "lab"

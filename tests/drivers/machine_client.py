@@ -11,13 +11,16 @@ from typing import Any
 
 from machine_driver import Driver
 
-from tracker_raft.client import Reply, TrackerClient
+from tracker_raft.client.tracker_client import TrackerClient
+from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.interruption import require_uninterrupted
 from tracker_raft.config import Address, ClientConfig, MachineLimits
 from tracker_raft.errors import NotFound, NoTracker, UnknownOperation, from_wire
-from tracker_raft.protocol import commands
-from tracker_raft.protocol.commands import Level, Operation
+from tracker_raft.fleet.protocol.placements import AwaitAssignments
 from tracker_raft.protocol.entries import pack_entry, pack_operation
+from tracker_raft.protocol.operation import Level, Operation
+from tracker_raft.protocol.operation_list import WRITES
+from tracker_raft.protocol.swarm import Renew
 from tracker_raft.support.system.cancel import interrupting
 from tracker_raft.versions import NEWEST
 
@@ -100,7 +103,7 @@ class MachineClient(TrackerClient):
             self._driver.entry(at_ms=now_ms)
         return now_ms
 
-    def _poll(self, operation: commands.AwaitAssignments, *_: object, **__: object) -> Reply:
+    def _poll(self, operation: AwaitAssignments, *_: object, **__: object) -> Reply:
         until_s, cancel = time.monotonic() + operation.wait_ms / 1000, interrupting()
         with nullcontext() if cancel is None else cancel.waking(self._wake), self._lock:
             while True:
@@ -118,12 +121,12 @@ class MachineClient(TrackerClient):
 
     def _run(self, operation: Operation) -> dict[str, Any]:
         driver, now_ms = self._driver, self._tick()
-        if isinstance(operation, commands.Renew):
+        if isinstance(operation, Renew):
             driver.run({"op": "renew", "peers": (operation.peer,)})
             if (left_ms := driver.machine.lease_left_ms(operation.peer)) is None:
                 raise NotFound(f"peer {operation.peer!r} has no lease")
             return {"lease_ms": left_ms}
-        if not isinstance(operation, commands.WRITES):
+        if not isinstance(operation, WRITES):
             return driver.machine.query(operation, None, now_ms)
         driver.index += 1
         driver.seq += 1

@@ -6,9 +6,10 @@ from hashlib import sha256
 from typing import Any
 
 from tracker_raft.config import MachineLimits
-from tracker_raft.machine import Applied, TrackerMachine
-from tracker_raft.protocol.commands import Operation
+from tracker_raft.machine.applied import Applied
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.protocol.entries import pack_entry, pack_operation
+from tracker_raft.protocol.operation import Operation
 
 Row = tuple[int, int, int, dict[str, Any]]
 

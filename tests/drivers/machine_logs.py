@@ -11,7 +11,7 @@ import msgpack
 from hypothesis import strategies as st
 
 from tracker_raft.config import MachineLimits
-from tracker_raft.machine import TrackerMachine
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.protocol.entries import pack_entry, pack_operation
 from tracker_raft.protocol.signatures import Signature
 from tracker_raft.versions import NEWEST

@@ -28,7 +28,10 @@ from tracker_raft import NotFound, TrackerClient
 from tracker_raft.config import MIB, PROTOCOL_VERSION
 from tracker_raft.errors import P2PError
 from tracker_raft.identity.credentials import DIRECTORY, Credentials, Trust
-from tracker_raft.protocol import commands, wire
+from tracker_raft.protocol import wire
+from tracker_raft.protocol.files import List, Publish
+from tracker_raft.protocol.sessions import OpenSession
+from tracker_raft.protocol.trackers import Status
 from tracker_raft.settings import Settings
 
 HOST = "127.0.0.1"
@@ -133,10 +136,10 @@ class Tracker:
 
     def publishes(self, name: str) -> bool:
         """Try it once. A repeat does no harm, as the name gets the same content."""
-        (opened,) = self.ask(commands.OpenSession().to_wire())
+        (opened,) = self.ask(OpenSession().to_wire())
         if opened is None:
             return False
-        request = commands.Publish(name, name.encode().ljust(32), 1, 100, 16384).to_wire()
+        request = Publish(name, name.encode().ljust(32), 1, 100, 16384).to_wire()
         return self.ask({**request, "session": opened["session"], "seq": 1, "low": 1}) != [None]
 
 
@@ -165,7 +168,7 @@ class RunningClient:
 
 
 def listing(level: str) -> dict[str, Any]:
-    return {**commands.List(limit=1000).to_wire(), "level": level}
+    return {**List(limit=1000).to_wire(), "level": level}
 
 
 class Site:
@@ -321,7 +324,7 @@ class Site:
         self.status = {}
         for tracker in self.trackers:
             if tracker.runs:
-                status, own = tracker.ask(commands.Status().to_wire(), listing("local"))
+                status, own = tracker.ask(Status().to_wire(), listing("local"))
                 if status is not None:
                     self.status[tracker] = status
                 if own is not None:

@@ -6,8 +6,8 @@ from functools import partial
 
 from waiting import LIMIT_S, succeeding
 
-from tracker_raft.client import TrackerClient
-from tracker_raft.cluster import Cluster
+from tracker_raft.client.tracker_client import TrackerClient
+from tracker_raft.cluster.local import Cluster
 from tracker_raft.cluster.status import NodeReport
 from tracker_raft.config import ClientConfig
 

@@ -36,7 +36,7 @@ from peer.transfer.upload.announcements import Announcements
 from peer.transfer.upload.connection import UploadConnection
 from peer.transfer.upload.seeder import Seeder
 from tracker_raft.config import Address
-from tracker_raft.protocol.commands import PeerRecord
+from tracker_raft.protocol.records import PeerRecord
 
 PIECE = 16 * 1024
 LOOPBACK = Address("127.0.0.1", 0)

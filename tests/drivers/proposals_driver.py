@@ -13,10 +13,11 @@ from typing import Any
 
 from tracker_raft.config import Address, Member, NodeConfig, RaftTiming, WireLimits
 from tracker_raft.errors import P2PError, ShuttingDown
-from tracker_raft.machine import Applied, TrackerMachine
+from tracker_raft.machine.applied import Applied
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.protocol import wire
-from tracker_raft.protocol.commands import Level
 from tracker_raft.protocol.entries import pack_operation, unpack_entry, unpack_operations
+from tracker_raft.protocol.operation import Level
 from tracker_raft.protocol.wire import Message
 from tracker_raft.raft.engine.engine import FAIL_REASON, Role
 from tracker_raft.raft.membership.configuration import NodeFacts

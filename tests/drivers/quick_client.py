@@ -8,7 +8,8 @@ from dataclasses import replace
 import patient
 from fake_tracker import FakeTracker
 
-from tracker_raft.client import Published, TrackerClient
+from tracker_raft.client.results import Published
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.config import Address, ClientConfig
 
 CONTENT = bytes(range(32))

@@ -9,7 +9,8 @@ from typing import Any, Self
 from tracker_raft.config import MIB, PROTOCOL_VERSION, Address
 from tracker_raft.identity.credentials import Trust
 from tracker_raft.identity.own_clusters import operator_for
-from tracker_raft.protocol import commands, wire
+from tracker_raft.protocol import wire
+from tracker_raft.protocol.operation import Operation
 
 WAIT_S = 60.0
 
@@ -29,7 +30,7 @@ class Raw:
         self._write({"id": 0, "op": "hello", "protocol": PROTOCOL_VERSION})
         self.reply(0)
 
-    def send(self, operation: commands.Operation, **envelope: Any) -> int:
+    def send(self, operation: Operation, **envelope: Any) -> int:
         """Send one request and return its id; the reply waits for :meth:`reply`."""
         self._sent += 1
         self._write({"id": self._sent, **operation.to_wire(), **envelope})
@@ -44,7 +45,7 @@ class Raw:
             self._replies.update((reply["id"], reply) for reply in self._decoder.feed(data))
         return self._replies.pop(number)
 
-    def ask(self, operation: commands.Operation, **envelope: Any) -> dict[str, Any]:
+    def ask(self, operation: Operation, **envelope: Any) -> dict[str, Any]:
         return self.reply(self.send(operation, **envelope))
 
     def _write(self, message: dict[str, Any]) -> None:

@@ -15,9 +15,9 @@ from waiting import LIMIT_S
 
 from tracker_raft.config import Address, Member, NodeConfig, RaftTiming, SnapshotPolicy, WireLimits
 from tracker_raft.errors import P2PError
-from tracker_raft.machine import TrackerMachine
-from tracker_raft.protocol.commands import Level
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.protocol.entries import pack_operation
+from tracker_raft.protocol.operation import Level
 from tracker_raft.raft.log.directory import Directory, ThreadWriter
 from tracker_raft.raft.log.journal import SEGMENT_BYTES
 from tracker_raft.raft.log.segments import Identity

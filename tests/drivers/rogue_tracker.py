@@ -17,9 +17,15 @@ from tracker_raft.identity.credentials import Credentials
 from tracker_raft.identity.principal import Principal
 from tracker_raft.identity.tickets import TicketSigner
 from tracker_raft.machine.names.history import unpack
-from tracker_raft.protocol import commands, wire
-from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol import wire
+from tracker_raft.protocol.files import Lookup, WatchChanges
+from tracker_raft.protocol.namespaces import namespace_of
+from tracker_raft.protocol.operation_list import READS, WRITES, parse
+from tracker_raft.protocol.publishers import ReadPublishers
+from tracker_raft.protocol.records import FileRecord
+from tracker_raft.protocol.sessions import CloseSession, OpenSession
 from tracker_raft.protocol.signatures import time_of
+from tracker_raft.protocol.swarm import Renew
 from tracker_raft.versions import NEWEST
 
 
@@ -50,7 +56,7 @@ class RogueCluster(FakeCluster):
 
     def record(self, reference: str) -> FileRecord:
         """What an honest tracker answers."""
-        (found,) = self._truth.query(commands.Lookup(reference))["files"]
+        (found,) = self._truth.query(Lookup(reference))["files"]
         return FileRecord.from_wire(found)
 
     def give_up(self, name: str, version: int) -> None:
@@ -58,31 +64,31 @@ class RogueCluster(FakeCluster):
         self._truth.machine._tables.pushed.overdue.give_up(name, version)
         self._truth.open()
 
-    def _changes(self, wanted: commands.WatchChanges) -> dict[str, Any]:
+    def _changes(self, wanted: WatchChanges) -> dict[str, Any]:
         machine, place = self._truth.machine, (wanted.index, wanted.position)
         found, _ = machine.changes.read(wanted.prefix, place, wanted.limit)
         changes = [unpack(change).to_wire() for change in found]
         return {"changes": changes, "next": max(place, (machine.applied + 1, 0))}
 
     def _run(self, request: wire.Message) -> dict[str, Any]:
-        operation = commands.parse(request)
+        operation = parse(request)
         match operation:
-            case commands.OpenSession() | commands.CloseSession():
+            case OpenSession() | CloseSession():
                 return super()._run(request)
-            case commands.Renew():
+            case Renew():
                 return {"lease_ms": 60_000}
-            case commands.Lookup(name) if name in self.lies:
+            case Lookup(name) if name in self.lies:
                 return {"files": [self.lies[name].to_wire()]}
-            case commands.Lookup(name) if lists := self.lists.get(commands.namespace_of(name)):
+            case Lookup(name) if lists := self.lists.get(namespace_of(name)):
                 shown = replace(self.record(name), publishers_ms=time_of(lists[-1]))
                 return {"files": [shown.to_wire()]}
-            case commands.ReadPublishers(namespace) if namespace in self.lists:
+            case ReadPublishers(namespace) if namespace in self.lists:
                 return {"lists": self.lists[namespace]}
-            case commands.WatchChanges():
+            case WatchChanges():
                 return self._changes(operation)
-        if isinstance(operation, commands.READS):
+        if isinstance(operation, READS):
             return self._truth.query(operation)
-        if not isinstance(operation, commands.WRITES):
+        if not isinstance(operation, WRITES):
             return super()._run(request)
         if hasattr(operation, "namespace"):  # names it lets everybody write
             session = self._truth.ok({"op": "open_session", "by": request["by"]})["session"]

@@ -14,7 +14,7 @@ import fake_tracker
 import pytest
 from waiting import LIMIT_S
 
-from tracker_raft.client import TrackerClient
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.client.transport import connections, requester
 from tracker_raft.client.transport.connection import TrackerConnection
 from tracker_raft.client.transport.deadline import Deadline

@@ -19,8 +19,16 @@ from fleet.rollout_logs import RolloutLog
 from machine_driver import Driver, content
 from version_stories import RISES, STORIES, signed
 
-from tracker_raft.machine import TrackerMachine
-from tracker_raft.protocol import commands as ops
+from tracker_raft.fleet.protocol.copies import RegisterAgent, ReleaseCopies, ReportCopies
+from tracker_raft.fleet.protocol.jobs import BeginJob, ReadLineage, Withdraw
+from tracker_raft.fleet.protocol.placements import AddPlacement
+from tracker_raft.fleet.protocol.rollouts import ReportRunning, ReportSwitch
+from tracker_raft.fleet.protocol.staging import CommitStage, EndStage, Stage
+from tracker_raft.machine.tracker_machine import TrackerMachine
+from tracker_raft.origins.protocol.operations import KeepListing
+from tracker_raft.protocol.backups import BeginBackup, NoteBackup
+from tracker_raft.protocol.files import Lookup, Versions
+from tracker_raft.protocol.retention import SetRetention, Tag
 
 RELEASED = 11
 """The newest cluster version that is frozen."""
@@ -57,20 +65,20 @@ class JobLog(FleetLog):
         checked = tuple((files, n - self.one(1, *[0] * 9)) for files, n in asked if files in held)
         ready = b"".join(self.marks[peer].values())
         said = peer, due["copies"], held, (), room, ready
-        self.write(ops.ReportCopies(*said, can_check=peer != "c", checked=checked))
+        self.write(ReportCopies(*said, can_check=peer != "c", checked=checked))
 
     def look(self):
         """One agent makes room, for some purpose."""
         one, contents = self.one, [*self.labels][-5:]
         purpose = one(b"", contents[-1], contents[-1], one(*contents)), one(True, False)
-        self.write(ops.ReleaseCopies(one(*PEERS), (one(*contents),), *purpose))
+        self.write(ReleaseCopies(one(*PEERS), (one(*contents),), *purpose))
 
     def step(self):
         super().step()
         self.job()
         self.roll_out(STABLE)
-        backup = ops.NoteBackup(1, self.one(0, self.index - 20))
-        self.write(self.one(ops.BeginBackup(), backup, ops.SetRetention(2, trim=True)))
+        backup = NoteBackup(1, self.one(0, self.index - 20))
+        self.write(self.one(BeginBackup(), backup, SetRetention(2, trim=True)))
         self.try_evictions([*self.labels.values()][-6:])
 
     def job(self):
@@ -79,22 +87,22 @@ class JobLog(FleetLog):
         self.labels[content(label)] = label
         push, tags = (NAME, content(label), 2), one((), ("stable",), ("old", "stable"))
         seen = tuple(
-            (tag, file.content) for tag in tags for file in self.files(ops.Lookup(f"{NAME}@{tag}"))
+            (tag, file.content) for tag in tags for file in self.files(Lookup(f"{NAME}@{tag}"))
         )
         job = content(one("nightly", "weekly"))
         both = {"job": job, "keep": one(None, None, 1, 3), "without_copies": self.draw() < 0.1}
-        self.write(ops.BeginJob(NAME, job, seen, self.draw() < 0.2, may_recur=one(True, False)))
+        self.write(BeginJob(NAME, job, seen, self.draw() < 0.2, may_recur=one(True, False)))
         wish = {"base": content(base), "inherited": one("", "0-1"), "or_fewer": True}
         existing = parent if label == base else 0
-        self.write(ops.Stage(*push, SIZE, 100, 524_288, tags, existing=existing, **wish, **both))
+        self.write(Stage(*push, SIZE, 100, 524_288, tags, existing=existing, **wish, **both))
         for peer in PEERS:
             self.look()
             self.hold(peer, label)
         one(self.look, self.command)()
         terms = {"guards": seen, "parent": parent, "behind": one((), (), tags[:1])}
         for _ in range(one(0, 1, 1, 1, 2)):
-            self.write(ops.CommitStage(*push, tags, **terms, **both))
-        self.write(ops.EndStage(*push, one(True, True, False), job))
+            self.write(CommitStage(*push, tags, **terms, **both))
+        self.write(EndStage(*push, one(True, True, False), job))
 
 
 class UndoLog(JobLog):
@@ -105,35 +113,35 @@ class UndoLog(JobLog):
 
     def further_fields(self, operation):
         one = self.one
-        if isinstance(operation, ops.CommitStage):
+        if isinstance(operation, CommitStage):
             return {
                 "bare_job": one(None, 0, self.recent()[0], *[self.bare_job()] * 5),
                 "provisional": one(True, True, False),
                 "spares": one((), (self.recent()[0],)),
                 "takes_out": one((), (), (), (self.recent()[0],)),
             }
-        if isinstance(operation, ops.Tag):
+        if isinstance(operation, Tag):
             return {"pointers": one((), (signed(operation.version, 0),))}
-        if isinstance(operation, ops.ReleaseCopies):
+        if isinstance(operation, ReleaseCopies):
             return {"only_duplicates": one(True, False, False)}
         return {}
 
     def bare_job(self):
-        if not self.files(ops.Versions(NAME)):
+        if not self.files(Versions(NAME)):
             return 0
-        return self.query(ops.ReadLineage(NAME, self.recent()[0])).get("bare_job", 0)
+        return self.query(ReadLineage(NAME, self.recent()[0])).get("bare_job", 0)
 
     def job(self):
         """Sometimes it undoes itself, or is killed between the two steps of that."""
-        bases = self.files(ops.Lookup(STABLE))
+        bases = self.files(Lookup(STABLE))
         super().job()
         one, goal = self.one, bases[0].version if bases else self.recent()[0]
-        for file in self.files(ops.Lookup(one(STABLE, NAME))):
+        for file in self.files(Lookup(one(STABLE, NAME))):
             parent = one(0, goal, self.recent()[0], file.version - 1)
-            undo = ops.Withdraw(NAME, file.version, file.content, parent, "stable", goal)
-            for step in (undo, ops.Tag(NAME, "stable", goal))[: one(0, 0, 1, 2)]:
+            undo = Withdraw(NAME, file.version, file.content, parent, "stable", goal)
+            for step in (undo, Tag(NAME, "stable", goal))[: one(0, 0, 1, 2)]:
                 self.write(step)
-        self.write(ops.KeepListing(one(NAME, "twin"), one(b"", content(str(goal)))))
+        self.write(KeepListing(one(NAME, "twin"), one(b"", content(str(goal)))))
 
 
 class ServerLog(RolloutLog):
@@ -141,13 +149,13 @@ class ServerLog(RolloutLog):
 
     def draw(self):
         one, operation = self.random.choice, super().draw()
-        if isinstance(operation, ops.ReportSwitch | ops.ReportRunning) and operation.peer != "b":
+        if isinstance(operation, ReportSwitch | ReportRunning) and operation.peer != "b":
             presence = one(["", "waiting", "starting", "absent", "crashing", *["serving"] * 5])
             programs = {"programs": one(["", "chat", "chat,search"]), "left": one(["", "search"])}
             return replace(operation, presence=presence, **programs)
-        if type(operation) is ops.AddPlacement:
+        if type(operation) is AddPlacement:
             return replace(operation, soak_ms=one([None, 0, 5_000]))
-        if isinstance(operation, ops.RegisterAgent) and self.random.random() < 0.3:
+        if isinstance(operation, RegisterAgent) and self.random.random() < 0.3:
             files, code = content(str(one(range(8)))), one(["no_room", "disk_hangs"])
             failed = ((files, "failed", 0, 0, "stuck"),)
             return replace(operation, reports=failed, codes=((files, code),))

@@ -8,10 +8,46 @@ from machine_driver import Driver, content, join, publish
 
 from tracker_raft.config import MachineLimits
 from tracker_raft.errors import NotFound, P2PError
-from tracker_raft.fleet.protocol.copies import ready_mark
-from tracker_raft.machine import TrackerMachine
-from tracker_raft.protocol import commands as ops
+from tracker_raft.fleet.protocol.agents import ReportAgent
+from tracker_raft.fleet.protocol.copies import (
+    Drain,
+    KeepVersion,
+    ReadCopies,
+    ReadHeldCopies,
+    RegisterAgent,
+    ReleaseCopies,
+    ReportCopies,
+    ReportFailures,
+    ready_mark,
+)
+from tracker_raft.fleet.protocol.jobs import BeginJob, Withdraw
+from tracker_raft.fleet.protocol.placements import (
+    AddPlacement,
+    EndPlacement,
+    ReadPlacements,
+    ReadRollout,
+)
+from tracker_raft.fleet.protocol.rollouts import Preheat, ReportRunning, ReportSwitch, SkipHost
+from tracker_raft.fleet.protocol.staging import CheckPush, CommitStage, EndStage, RenewStage, Stage
+from tracker_raft.fleet.protocol.turns import ReadSwitches, RetryRollout
+from tracker_raft.machine.tracker_machine import TrackerMachine
+from tracker_raft.origins.protocol.operations import (
+    BindOrigin,
+    ClaimPart,
+    DescribeOrigin,
+    KeepListing,
+    ReleasePart,
+    ReportPart,
+)
+from tracker_raft.protocol.access import Actor, AddToken, RenewKey, Revoke, UseToken
+from tracker_raft.protocol.backups import NoteBackup
+from tracker_raft.protocol.batches import NextVersions
 from tracker_raft.protocol.entries import pack_entry, pack_operation
+from tracker_raft.protocol.files import Lookup, Publish, Remove, Versions
+from tracker_raft.protocol.namespaces import CloseNamespace, CreateNamespace, Grant
+from tracker_raft.protocol.operation_list import parse
+from tracker_raft.protocol.records import FileRecord
+from tracker_raft.protocol.retention import SetOwnRetention, SetRetention, Tag, Untag
 from tracker_raft.protocol.signatures import Signature
 
 STABLE, HOUR_MS, DAY_MS, WALL_MS = "m@stable", 3_600_000, 86_400_000, 1_700_000_000_000
@@ -84,11 +120,11 @@ class Story(Driver):
 
     def register(self, peers, host="", lease_ms=HOUR_MS, reports=()):
         for peer in peers:
-            self.write(ops.RegisterAgent(peer, host or peer, lease_ms=lease_ms, reports=reports))
+            self.write(RegisterAgent(peer, host or peer, lease_ms=lease_ms, reports=reports))
 
     def report(self, peer, *labels, **more):
-        revision = self.query(ops.ReadHeldCopies(peer))["revision"]
-        self.write(ops.ReportCopies(peer, revision, tuple(map(content, labels)), (), 1_000, **more))
+        revision = self.query(ReadHeldCopies(peer))["revision"]
+        self.write(ReportCopies(peer, revision, tuple(map(content, labels)), (), 1_000, **more))
 
     def hold(self, peer, label, **more):
         self.write(join(peer, label, complete=True, lease_ms=HOUR_MS))
@@ -97,19 +133,19 @@ class Story(Driver):
     def push(self, label, tags=(), **more):
         """Agent a takes the one copy."""
         push = "m", content(label), 1
-        self.write(ops.Stage(*push, 10, 100, 524_288, tags, copies=1, **more))
+        self.write(Stage(*push, 10, 100, 524_288, tags, copies=1, **more))
         self.hold("a", label)
-        self.write(ops.CommitStage(*push, tags), ops.EndStage(*push, True))
+        self.write(CommitStage(*push, tags), EndStage(*push, True))
 
     def release(self, number):
         """Version N has the content of the label N."""
         if number > self.machine.counts()["versions"]:
             self.write(publish("m", str(number), replace=True))
-        self.write(ops.Tag("m", "stable", number))
+        self.write(Tag("m", "stable", number))
 
     def has(self, number):
         try:
-            return bool(self.query(ops.Lookup(f"m@v{number}")))
+            return bool(self.query(Lookup(f"m@v{number}")))
         except NotFound:
             return False
 
@@ -118,18 +154,18 @@ class Story(Driver):
             for step in steps:
                 runs = self.runs[peer] = number if step == "done" else self.runs.get(peer, 0)
                 said = peer, 1, STABLE, number, content(str(number)), step
-                body = ops.ReportSwitch(*said, previous=runs, runs=runs, **more).to_wire()
+                body = ReportSwitch(*said, previous=runs, runs=runs, **more).to_wire()
                 self.write(body if self.machine.version >= 6 else body | {"op": "turn"})
                 if step == "done" and self.has(number):
-                    (file,) = self.query(ops.Lookup(f"m@v{number}"))["files"]
-                    mark = ready_mark(STABLE, ops.FileRecord.from_wire(file))
+                    (file,) = self.query(Lookup(f"m@v{number}"))["files"]
+                    mark = ready_mark(STABLE, FileRecord.from_wire(file))
                     self.hold(peer, str(number), ready=mark)
 
     def serve(self, peers, at_once=1, **placement):
         """These hosts run v1, and v2 is released."""
         self.register(peers)
         self.release(1)
-        self.write(ops.AddPlacement(STABLE, at_once=at_once, **placement))
+        self.write(AddPlacement(STABLE, at_once=at_once, **placement))
         self.say(peers, 1, "ask", "done")
         self.release(2)
 
@@ -139,7 +175,7 @@ class Story(Driver):
 
 
 def user(name):
-    return ops.Actor("publisher", name, content(name).hex(), "10.0.0.7")
+    return Actor("publisher", name, content(name).hex(), "10.0.0.7")
 
 
 # -- formats and sessions -------------------------------------------------------------------------
@@ -151,16 +187,16 @@ def publishes(log):
     for bodies in (rows, [publish("c", "c"), publish("d", "d")]):
         log.entry(*[(log.session, log.seq + n, 1, one) for n, one in enumerate(bodies, 1)])
         log.seq += 2
-    log.note(ops.NextVersions(("a",)), lambda found: found.get("meta"))
+    log.note(NextVersions(("a",)), lambda found: found.get("meta"))
     log.noted += (blocks := [*log.machine.snapshot()])
     log.machine = TrackerMachine.restore(blocks)
-    log.write(ops.Remove("c"))
+    log.write(Remove("c"))
 
 
 @story(1)
 def removed_name_is_published_again(log):
-    log.write(publish("a", "old"), ops.Remove("a"), publish("a", "new"), publish("a", "new"))
-    log.note(ops.NextVersions(("a",)), lambda found: found.get("conditions"))
+    log.write(publish("a", "old"), Remove("a"), publish("a", "new"), publish("a", "new"))
+    log.note(NextVersions(("a",)), lambda found: found.get("conditions"))
     log.write({"op": "remove", "name": "a", "listed": (1,)})
     log.write(publish("b", "new"))
     log.write({"op": "remove", "name": "b@v1", "expected_content": content("old")})
@@ -205,16 +241,16 @@ def later_fields(log):
     """Each has an invalid value, which only a version that reads the field refuses."""
     x = content("x")
     for operation, fields in (
-        (ops.Publish("m", x, 10, 100, 524_288), "meta clear_meta expected_newest gives_up"),
-        (ops.ReportSwitch("a", 1, "m", 1, x, "ask"), "no_command lagging"),
-        (ops.Stage("m", x, 1), "keep inherited job existing without_copies"),
-        (ops.CommitStage("m", x, 1), "keep guards job parent without_copies behind"),
-        (ops.EndStage("m", x, 1), "job"),
-        (ops.KeepVersion("m"), "check inherited"),
-        (ops.ReportCopies("a", 1), "can_check checked"),
-        (ops.ReleaseCopies("a", (x,)), "room_for last_resort"),
-        (ops.SetRetention(2), "trim"),
-        (ops.NoteBackup(1), "index"),
+        (Publish("m", x, 10, 100, 524_288), "meta clear_meta expected_newest gives_up"),
+        (ReportSwitch("a", 1, "m", 1, x, "ask"), "no_command lagging"),
+        (Stage("m", x, 1), "keep inherited job existing without_copies"),
+        (CommitStage("m", x, 1), "keep guards job parent without_copies behind"),
+        (EndStage("m", x, 1), "job"),
+        (KeepVersion("m"), "check inherited"),
+        (ReportCopies("a", 1), "can_check checked"),
+        (ReleaseCopies("a", (x,)), "room_for last_resort"),
+        (SetRetention(2), "trim"),
+        (NoteBackup(1), "index"),
     ):
         if operation.declared.since <= log.machine.version:
             log.write(*(operation.to_wire() | {field: 1.5} for field in fields.split()))
@@ -222,16 +258,16 @@ def later_fields(log):
 
 @story(2)
 def later_values(log):
-    log.write(publish("m", "1"), ops.Tag("m", "1.0", 1))
-    log.write(ops.AddPlacement("m", "gpu=H 200"), ops.AddPlacement("m", at_once=1))
-    log.note(ops.ReadSwitches(), bool)
-    log.write(ops.AddPlacement("m"), ops.Remove("m"))
-    log.note(ops.ReadPlacements(), lambda found: [o.get("pending") for o in found["placements"]])
+    log.write(publish("m", "1"), Tag("m", "1.0", 1))
+    log.write(AddPlacement("m", "gpu=H 200"), AddPlacement("m", at_once=1))
+    log.note(ReadSwitches(), bool)
+    log.write(AddPlacement("m"), Remove("m"))
+    log.note(ReadPlacements(), lambda found: [o.get("pending") for o in found["placements"]])
 
 
 @rise(8)
 def repeat_with_a_later_field(log, goal):
-    log.write(body := ops.NoteBackup(1, index=1).to_wire())
+    log.write(body := NoteBackup(1, index=1).to_wire())
     log.raise_to(goal)
     log.raw(log.session, log.seq, log.seq, body)
 
@@ -243,40 +279,40 @@ def repeat_with_a_later_field(log, goal):
 def keys_expire(log):
     log.act_as(user("ann"))
     for name in ("ann", "bob"):
-        log.write(ops.RenewKey(user(name).key, "publisher", name))
-    log.write(ops.CreateNamespace("team"), ops.Revoke(user("ann").key))
+        log.write(RenewKey(user(name).key, "publisher", name))
+    log.write(CreateNamespace("team"), Revoke(user("ann").key))
     for _ in range(12):
         log.wait(100 * DAY_MS)
-        log.write(ops.RenewKey(user("eve").key, "publisher", "eve"))
-        log.write(ops.RenewKey(user("fay").key, "publisher", "fay"))
+        log.write(RenewKey(user("eve").key, "publisher", "eve"))
+        log.write(RenewKey(user("fay").key, "publisher", "fay"))
 
 
 @story(3)
 def late_renewal(log):
-    log.write(ops.RenewKey(user("ann").key, "publisher", "ann"))
+    log.write(RenewKey(user("ann").key, "publisher", "ann"))
     log.wait(log.machine.key_left_ms(user("ann").key) + 2 * DAY_MS)
-    log.write(ops.RenewKey(user("bob").key, "publisher", "bob"))
+    log.write(RenewKey(user("bob").key, "publisher", "bob"))
 
 
 def join_by(log, name, line):
-    log.write(ops.AddToken(content(line), "publisher"))
-    log.write(ops.UseToken(content(line), user(name).key, name))
+    log.write(AddToken(content(line), "publisher"))
+    log.write(UseToken(content(line), user(name).key, name))
 
 
 def close_to_all_but(log, line):
     log.act_as(user("ann"))
-    log.write(ops.CreateNamespace("m"), ops.CloseNamespace("m"))
-    log.write(ops.Grant("m", content(line).hex(), "reader"))
+    log.write(CreateNamespace("m"), CloseNamespace("m"))
+    log.write(Grant("m", content(line).hex(), "reader"))
 
 
 @story(4)
 def role_of_a_join_line(log):
     close_to_all_but(log, "readers")
-    log.write(publish("m", "1"), ops.KeepVersion("m"))
+    log.write(publish("m", "1"), KeepVersion("m"))
     for line in ("others", "readers"):
         log.wait(100, 100)
         join_by(log, "bob", line)
-        log.note(ops.Lookup("m"), bool, user("bob"))
+        log.note(Lookup("m"), bool, user("bob"))
 
 
 @rise(6)
@@ -286,15 +322,15 @@ def role_of_a_join_line_begins(log, goal):
     log.serve("a")
     join_by(log, "bob", "readers")
     first = log.session
-    log.write(ops.Grant("m", "bob", "reader"))
+    log.write(Grant("m", "bob", "reader"))
     log.act_as(user("bob"))
     log.register("b")
     log.say("b", 2, "ask", "failed")
-    log.write(ops.ReportRunning("b", 1, STABLE, runs=1))
+    log.write(ReportRunning("b", 1, STABLE, runs=1))
     log.session = first
     log.release(1)
     log.release(2)
-    log.write(ops.Grant("m", "bob", ""))
+    log.write(Grant("m", "bob", ""))
     log.raise_to(goal)
 
 
@@ -304,8 +340,8 @@ def role_of_a_join_line_begins(log, goal):
 @story(2)
 def retention_is_lowered(log):
     log.write(*(publish("m", label, replace=True) for label in "12345"))
-    log.write(*(ops.Tag("m", f"t{number}", 1) for number in range(9)))
-    for operation in (ops.SetRetention(2), ops.SetRetention(2), publish("m", "6", replace=True)):
+    log.write(*(Tag("m", f"t{number}", 1) for number in range(9)))
+    for operation in (SetRetention(2), SetRetention(2), publish("m", "6", replace=True)):
         log.write(operation)
         log.wait(100)
 
@@ -313,20 +349,20 @@ def retention_is_lowered(log):
 @story(7)
 def retention_takes_two_slices(log):
     log.write(*(publish(name, f"{name}{n}", replace=True) for name in "abcdef" for n in range(16)))
-    log.write(ops.SetRetention(1), ops.SetRetention(1))
+    log.write(SetRetention(1), SetRetention(1))
 
 
 @story(2, versions_per_name_max=2)
 def all_versions_have_tags(log):
     for number in (1, 2, 3):
-        log.write(publish("m", str(number), replace=True), ops.Tag("m", f"t{number}", number))
+        log.write(publish("m", str(number), replace=True), Tag("m", f"t{number}", number))
 
 
 @story(6)
 def retention_meets_a_rollout(log):
     log.serve("a", at_once=0)
     log.say("a", 2, "ask", "done")
-    log.write(ops.SetRetention(1))
+    log.write(SetRetention(1))
     for number in (3, 4):
         log.release(number)
 
@@ -339,22 +375,22 @@ def last_copies_are_evicted(log):
     log.release(3)
     log.say("a", 3, "ask", "failed")
     log.hold("a", "3")
-    log.write(ops.Stage("m", content("fix"), 1, copies=1))
-    log.write(ops.ReleaseCopies("a", tuple(map(content, "123"))))
+    log.write(Stage("m", content("fix"), 1, copies=1))
+    log.write(ReleaseCopies("a", tuple(map(content, "123"))))
 
 
 @story(6)
 def retention_meets_hosts_without_turns(log):
     log.serve("ab", at_once=0)
     log.say("a", 2, "ask", "done")
-    log.write(ops.SetRetention(1))
+    log.write(SetRetention(1))
     for number in (3, 4):
         log.release(number)
 
 
 @story(3)
 def backup_is_restored(log):
-    log.write(publish("m", "1"), ops.SetRetention(1, 1_000), ops.NoteBackup(1))
+    log.write(publish("m", "1"), SetRetention(1, 1_000), NoteBackup(1))
     log.write(publish("m", "2", replace=True))
     log.restore_backup()
     log.wait(100)
@@ -372,8 +408,8 @@ def pushes_follow_each_other(log):
     log.push("1", ("stable",))
     log.push("2", ("stable",), base=content("1"))
     log.push("2", ("stable",), began=1)
-    log.note(ops.CheckPush("m", copies=1, base=content("1")), lambda found: found.get("bases"))
-    log.write(*(ops.Stage("m", content(f"p{number}"), 1, copies=1) for number in range(17)))
+    log.note(CheckPush("m", copies=1, base=content("1")), lambda found: found.get("bases"))
+    log.write(*(Stage("m", content(f"p{number}"), 1, copies=1) for number in range(17)))
 
 
 @story(5)
@@ -381,12 +417,12 @@ def slow_push_is_overtaken(log):
     log.register("a")
     log.push("1", ("stable",))
     slow = "m", content("slow"), 2
-    stage = ops.Stage(*slow, 10, 100, 524_288, ("stable",), copies=1)
+    stage = Stage(*slow, 10, 100, 524_288, ("stable",), copies=1)
     for label in "12":  # the first of these changes nothing
-        log.write(stage.to_wire() | {"anew": True}, ops.RenewStage(*slow))
+        log.write(stage.to_wire() | {"anew": True}, RenewStage(*slow))
         log.push(label, ("stable",))
         log.hold("a", "slow")
-        log.write(ops.CommitStage(*slow, ("stable",)))
+        log.write(CommitStage(*slow, ("stable",)))
         log.wait(30_000)
         log.write(stage)
     log.push("3", ("stable",), began=1)
@@ -398,106 +434,106 @@ def push_is_repeated_after_its_rollout(log):
     log.serve("a")
     log.say("a", 2, "ask", "done")
     push = "m", content("3"), 1
-    log.write(stage := ops.Stage(*push, 10, 100, 524_288, ("stable",), copies=1))
+    log.write(stage := Stage(*push, 10, 100, 524_288, ("stable",), copies=1))
     log.hold("a", "3")
-    log.write(ops.CommitStage(*push, ("stable",)).to_wire() | {"bare_job": -1}, ops.EndStage(*push))
+    log.write(CommitStage(*push, ("stable",)).to_wire() | {"bare_job": -1}, EndStage(*push))
     log.say("a", 3, "ask", "done")
     log.push("4", ("stable",))
-    log.write(stage, ops.Tag("m", "stable", 3))
+    log.write(stage, Tag("m", "stable", 3))
     log.write(publish("m", "1", replace=True) | {"expected_newest": 4})
 
 
 @story(9)
 def published_job_begins_again(log):
     push, terms = ("m", content("1"), 1), {"job": content("job"), "without_copies": True}
-    log.write(begin := ops.BeginJob("m", terms["job"]))
-    log.write(ops.Stage(*push, 10, 100, 524_288, **terms), ops.CommitStage(*push, **terms), begin)
+    log.write(begin := BeginJob("m", terms["job"]))
+    log.write(Stage(*push, 10, 100, 524_288, **terms), CommitStage(*push, **terms), begin)
 
 
 @story(6)
 def way_back_gives_way(log):
-    log.write(ops.SetRetention(1))
+    log.write(SetRetention(1))
     log.serve("a")
     log.say("a", 2, "ask", "done")
-    log.write(publish("m", "3", replace=True), ops.Tag("m", "stable", 3))
+    log.write(publish("m", "3", replace=True), Tag("m", "stable", 3))
     for label in "12":
-        log.write(ops.ReleaseCopies("a", (content(label),), content("3"), last_resort=True))
+        log.write(ReleaseCopies("a", (content(label),), content("3"), last_resort=True))
 
 
 @story(2)
 def undo_signs_for_the_bare_name(log):
-    log.write(publish("m", "1"), ops.Tag("m", "stable", 1).to_wire() | {"pointers": 1.5})
+    log.write(publish("m", "1"), Tag("m", "stable", 1).to_wire() | {"pointers": 1.5})
 
 
 @story(8)
 def gone_host_ran_an_old_version(log):
-    log.write(ops.SetRetention(1))
+    log.write(SetRetention(1))
     log.serve("ab")
     log.register("b", lease_ms=10_000)
     log.wait(20_000, 100_000)
     log.say("a", 2, "ask", "done")
     for number in (3, 4):
-        log.write(publish("m", str(number), replace=True), ops.Tag("m", "stable", number))
+        log.write(publish("m", str(number), replace=True), Tag("m", "stable", number))
         log.say("a", number, "ask", "done")
-    log.write(ops.ReleaseCopies("a", (content("1"),), content("4"), last_resort=True))
+    log.write(ReleaseCopies("a", (content("1"),), content("4"), last_resort=True))
 
 
 @story(8)
 def push_needs_room(log):
-    log.write(ops.SetRetention(1))
+    log.write(SetRetention(1))
     log.serve("a")
     log.write(publish("d", "cache"))
     log.hold("a", "cache")
     log.say("a", 2, "ask", "done")
-    log.write(publish("m", "3", replace=True), ops.Tag("m", "stable", 3))
+    log.write(publish("m", "3", replace=True), Tag("m", "stable", 3))
     log.hold("a", "3")
-    log.write(ops.Stage("m", content("4"), 1, 10, 100, 524_288, copies=1))
+    log.write(Stage("m", content("4"), 1, 10, 100, 524_288, copies=1))
     for goal in (3, 2):  # the second undoes the release
-        log.write(ops.Tag("m", "stable", goal))
+        log.write(Tag("m", "stable", goal))
         for label in ("cache", "3", "1"):
-            asked = ops.ReleaseCopies("a", (content(label),), content("4"), last_resort=True)
-            log.write(asked, ops.ReleaseCopies("a", (content(label),)))
+            asked = ReleaseCopies("a", (content(label),), content("4"), last_resort=True)
+            log.write(asked, ReleaseCopies("a", (content(label),)))
     log.write(asked.to_wire() | {"only_duplicates": 1.5})
 
 
 @story(8)
 def tags_are_younger_than_the_backup(log):
     log.register("a")
-    log.write(ops.SetRetention(1), ops.NoteBackup(1))
+    log.write(SetRetention(1), NoteBackup(1))
     for label in "123":
         log.push(label, (f"r{label}",))
-        log.write(ops.Untag("m", f"r{label}"))
+        log.write(Untag("m", f"r{label}"))
 
 
 @story(2)
 def versions_have_no_peer(log):
     log.write(*(publish(name, name + n, replace=True) for name in "ab" for n in "12"))
-    log.write(ops.Tag("a", "stable", 1), ops.SetRetention(None, 1_000, 2_000))
+    log.write(Tag("a", "stable", 1), SetRetention(None, 1_000, 2_000))
     log.wait(*[1_000] * 4)
 
 
 @story(3)
 def origin_is_read(log):
-    log.write(ops.BindOrigin("o", "https://example.com/o"))
-    fence = log.ok(ops.ClaimPart("o", "a").to_wire())["fence"]
-    log.write(ops.DescribeOrigin("o", "a", fence, content("draft"), 1, 9, 4, 2))
+    log.write(BindOrigin("o", "https://example.com/o"))
+    fence = log.ok(ClaimPart("o", "a").to_wire())["fence"]
+    log.write(DescribeOrigin("o", "a", fence, content("draft"), 1, 9, 4, 2))
     for peer in "abc":
-        claim = log.ok(ops.ClaimPart("o", peer, content("draft")).to_wire())
+        claim = log.ok(ClaimPart("o", peer, content("draft")).to_wire())
         part = "o", peer, claim["part"], claim["fence"]
-        log.write(ops.ReportPart(*part, hashes=content("piece")))
-        log.write(ops.ReleasePart(*part, changed=peer == "c"))
+        log.write(ReportPart(*part, hashes=content("piece")))
+        log.write(ReleasePart(*part, changed=peer == "c"))
         log.wait(7_000)
-    log.write(ops.BindOrigin("o", "https://example.com/other"), publish("o", "1"))
+    log.write(BindOrigin("o", "https://example.com/other"), publish("o", "1"))
 
 
 @story(4)
 def copy_is_not_served(log):
     log.register("ab")
-    log.write(publish("m", "1"), ops.KeepVersion("m"))
+    log.write(publish("m", "1"), KeepVersion("m"))
     log.report("a", "1")
     log.hold("b", "1")
     log.noted.append(log.machine.placements.counts_served_copies_of("a"))
-    log.write(ops.RegisterAgent("b", "b", run=2))
+    log.write(RegisterAgent("b", "b", run=2))
 
 
 @rise(4)
@@ -509,8 +545,8 @@ def copy_ceases_to_count(log, goal):
 
 @rise(3)
 def placed_copies(log, goal):
-    log.write(publish("m", "1"), *(ops.ReportAgent(peer, peer) for peer in "abc"))
-    log.write(ops.AddPlacement("m", copies=2))
+    log.write(publish("m", "1"), *(ReportAgent(peer, peer) for peer in "abc"))
+    log.write(AddPlacement("m", copies=2))
     log.raise_to(goal)
 
 
@@ -520,7 +556,7 @@ def slow_and_silent_copies(log):
     for peer in "abcdefg":
         log.report(peer, can_check=True)
     for label, percents in (("1", (1, 2, 3, 99)), ("2", ()), ("3", (1, 1, 1))):
-        log.write(publish("m", label, size=10**9, replace=True), ops.KeepVersion("m"))
+        log.write(publish("m", label, size=10**9, replace=True), KeepVersion("m"))
         log.write(join("source", label, complete=True, lease_ms=HOUR_MS))
         first, second, *_ = chosen(log)
         log.wait(1_000)
@@ -535,7 +571,7 @@ def slow_and_silent_copies(log):
 
 
 def chosen(log):
-    return sorted(one["peer"] for one in log.query(ops.ReadCopies("m"))["hosts"])
+    return sorted(one["peer"] for one in log.query(ReadCopies("m"))["hosts"])
 
 
 # -- the history of each reference ----------------------------------------------------------------
@@ -544,22 +580,22 @@ def chosen(log):
 def job(log, label, parent, tags=("stable",), *, is_killed=False, **terms):
     """A job builds on the version ``parent``, whose label is its number."""
     push, both = ("m", content(label), 1), {"job": content(f"job {label}")}
-    log.write(ops.BeginJob("m", both["job"]))
-    log.write(ops.Stage(*push, 10, 100, 524_288, tags, copies=1, base=content(str(parent)), **both))
+    log.write(BeginJob("m", both["job"]))
+    log.write(Stage(*push, 10, 100, 524_288, tags, copies=1, base=content(str(parent)), **both))
     log.hold("a", label)
-    log.write(ops.CommitStage(*push, tags, parent=parent, **both, **terms))
-    log.write(ops.EndStage(*push, not is_killed, **both))
+    log.write(CommitStage(*push, tags, parent=parent, **both, **terms))
+    log.write(EndStage(*push, not is_killed, **both))
 
 
 def has_a_good_version(log):
     log.register("a")
     log.push("1", ("stable",))
-    log.write(ops.AddPlacement(STABLE, at_once=1))
+    log.write(AddPlacement(STABLE, at_once=1))
     log.say("a", 1, "ask", "done")
 
 
 def note_versions(log):
-    log.note(ops.Versions("m"), lambda found: [one["version"] for one in found["files"]])
+    log.note(Versions("m"), lambda found: [one["version"] for one in found["files"]])
 
 
 def signed(version, time_ms):
@@ -574,7 +610,7 @@ def operations_of_version_10_without_fields(log):
 
 @story(9)
 def fields_of_histories(log):
-    commit = ops.CommitStage("m", content("x"), 1).to_wire()
+    commit = CommitStage("m", content("x"), 1).to_wire()
     log.write(*(commit | {one: 1.5} for one in ("bare_job", "provisional", "spares", "takes_out")))
 
 
@@ -590,24 +626,24 @@ def retention_spares_provisional_versions(log):
 @story(9)
 def job_withdraws_its_version(log):
     has_a_good_version(log)
-    log.write(ops.Tag("m", "old", 1))
+    log.write(Tag("m", "old", 1))
     job(log, "2", 1, ("old", "stable"), is_killed=True, provisional=True)
     log.say("a", 2, "ask", "failed")
-    log.write(ops.Withdraw("m", 9, content("9")), ops.Withdraw("m", 2, content("other"), 1))
-    log.write(ops.Withdraw("m", 2, content("2"), 1, "stable", 1), ops.Tag("m", "stable", 1))
+    log.write(Withdraw("m", 9, content("9")), Withdraw("m", 2, content("other"), 1))
+    log.write(Withdraw("m", 2, content("2"), 1, "stable", 1), Tag("m", "stable", 1))
     guards = ("old", content("2")), ("stable", content("1"))
     job(log, "3", 1, ("old", "stable"), guards=guards, behind=("old",))
-    log.write(ops.Tag("m", "stable", 2))
+    log.write(Tag("m", "stable", 2))
 
 
 @story(9)
 def push_without_a_base_withdraws_its_version(log):
     has_a_good_version(log)
     push = "m", content("2"), 1
-    log.write(ops.Stage(*push, 10, 100, 524_288, ("stable",), copies=1))
+    log.write(Stage(*push, 10, 100, 524_288, ("stable",), copies=1))
     log.hold("a", "2")
-    log.write(ops.CommitStage(*push, ("stable",), provisional=True))
-    log.write(ops.Withdraw("m", 2, content("2"), 1, "stable", 1), ops.Tag("m", "stable", 1))
+    log.write(CommitStage(*push, ("stable",), provisional=True))
+    log.write(Withdraw("m", 2, content("2"), 1, "stable", 1), Tag("m", "stable", 1))
     log.write(publish("m", "1", replace=True) | {"expected_newest": 2})
 
 
@@ -617,7 +653,7 @@ def job_takes_out_an_earlier_change(log):
     job(log, "2", 1, is_killed=True, provisional=True)
     job(log, "3", 2, ("other",), spares=(2,))
     job(log, "4", 2, provisional=True, takes_out=(2,))
-    log.write(ops.BeginJob("m", content("job 2")))
+    log.write(BeginJob("m", content("job 2")))
     job(log, "5", 4)  # it relies on all earlier changes
     job(log, "6", 5, provisional=True, takes_out=(4,))
 
@@ -636,41 +672,41 @@ def push_is_finished_by_its_rollout(log):
     log.serve("a")
     log.say("a", 2, "ask", "done")
     push = "m", content("3"), 1
-    log.write(stage := ops.Stage(*push, 10, 100, 524_288, ("stable",), copies=1))
+    log.write(stage := Stage(*push, 10, 100, 524_288, ("stable",), copies=1))
     log.hold("a", "3")
-    log.write(ops.CommitStage(*push, ("stable",)), ops.EndStage(*push))
+    log.write(CommitStage(*push, ("stable",)), EndStage(*push))
     log.say("a", 3, "ask", "done")
     log.push("4", ("stable",))
-    log.write(stage, ops.CommitStage(*push, ("stable",)))
+    log.write(stage, CommitStage(*push, ("stable",)))
 
 
 @story(9)
 def bare_name_retreats(log):
     """The undone v2 gives way to a push that has seen it as the newest version."""
-    log.write(ops.SetRetention(1))
+    log.write(SetRetention(1))
     log.register("a")
     log.release(1)
-    log.write(ops.AddPlacement(STABLE, at_once=1))
+    log.write(AddPlacement(STABLE, at_once=1))
     log.say("a", 1, "ask", "done")
-    log.write(publish("m", "2", replace=True, signature=signed(2, 20)), ops.Tag("m", "stable", 2))
+    log.write(publish("m", "2", replace=True, signature=signed(2, 20)), Tag("m", "stable", 2))
     log.hold("a", "2")
     log.say("a", 2, "ask", "failed")
-    log.write(ops.Tag("m", "stable", 1, pointers=(signed(1, 20), signed(1, 19))))
+    log.write(Tag("m", "stable", 1, pointers=(signed(1, 20), signed(1, 19))))
     push = "m", content("3"), 1
-    log.write(ops.Stage(*push, 10, 100, 524_288, copies=1))
+    log.write(Stage(*push, 10, 100, 524_288, copies=1))
     for only_duplicates in (True, False):
-        log.write(ops.ReleaseCopies("a", (content("2"),), content("3"), True, only_duplicates))
+        log.write(ReleaseCopies("a", (content("2"),), content("3"), True, only_duplicates))
         note_versions(log)
     log.hold("a", "3")
-    log.write(ops.CommitStage(*push, expects="m", expected=2))
+    log.write(CommitStage(*push, expects="m", expected=2))
     note_versions(log)
 
 
 @story(9)
 def listings_are_kept(log):
     log.write(*(publish(name, name) for name in "ab"))
-    log.write(*(ops.KeepListing(name, content(name)) for name in "abc"), ops.Remove("b"))
-    log.write(ops.KeepListing("a", content("other")), ops.KeepListing("a"))
+    log.write(*(KeepListing(name, content(name)) for name in "abc"), Remove("b"))
+    log.write(KeepListing("a", content("other")), KeepListing("a"))
 
 
 # -- rollouts -------------------------------------------------------------------------------------
@@ -679,11 +715,11 @@ def listings_are_kept(log):
 @story(5)
 def limits_of_two_placements(log):
     log.serve("ab")
-    log.write(ops.AddPlacement(STABLE, "host=a", at_once=2))
+    log.write(AddPlacement(STABLE, "host=a", at_once=2))
     log.say("a", 2, "ask", "failed")
-    log.write(ops.AddPlacement(STABLE))
+    log.write(AddPlacement(STABLE))
     log.release(1)
-    log.write(ops.AddPlacement(STABLE), ops.EndPlacement(STABLE, "host=a"))
+    log.write(AddPlacement(STABLE), EndPlacement(STABLE, "host=a"))
 
 
 @story(6)
@@ -692,14 +728,14 @@ def host_is_renamed_or_replaced(log):
     log.register("a", host="renamed")
     log.register("c", host="b")
     log.noted.append(log.machine.placements.assignments("a").get("releases"))
-    log.note(ops.ReadRollout(STABLE), lambda found: found.get("undo"))
+    log.note(ReadRollout(STABLE), lambda found: found.get("undo"))
 
 
 @story(6)
 def server_recovers(log):
     log.serve("ab", at_once=0)
     log.say("a", 2, "ask", "failed")
-    log.write(ops.ReportRunning("a", 1, STABLE, runs=2))
+    log.write(ReportRunning("a", 1, STABLE, runs=2))
 
 
 @story(6)
@@ -715,23 +751,23 @@ def failures_have_codes(log):
     log.say("ab", 2, "ask")
     log.say("b", 2, "failed")
     codes = {"codes": ((content("2"), "disk_hangs"),)}
-    said = ops.ReportAgent("a", "a", reports=((content("2"), "failed", 0, 0, "stuck"),)).to_wire()
-    log.write(said | codes, ops.ReportFailures("a", ((content("2"), "stuck"),)).to_wire() | codes)
-    log.noted.append(log.machine.placements.says_nothing_new(ops.parse(said | codes), None))
-    log.note(ops.ReadRollout(STABLE), lambda found: [one.get("code") for one in found["hosts"]])
+    said = ReportAgent("a", "a", reports=((content("2"), "failed", 0, 0, "stuck"),)).to_wire()
+    log.write(said | codes, ReportFailures("a", ((content("2"), "stuck"),)).to_wire() | codes)
+    log.noted.append(log.machine.placements.says_nothing_new(parse(said | codes), None))
+    log.note(ReadRollout(STABLE), lambda found: [one.get("code") for one in found["hosts"]])
 
 
 @story(6)
 def drained_hosts(log):
     log.serve("abcd", at_once=2)
     log.say("ab", 2, "ask")
-    log.write(ops.Drain("a"), ops.Drain("b"))
+    log.write(Drain("a"), Drain("b"))
     log.lose("a")
     log.say("b", 2, "failed", down=True)
     log.release(3)
     log.say("c", 3, "ask", "failed")
     log.lose("d")
-    log.write(ops.Drain("c"), ops.Drain("d"))
+    log.write(Drain("c"), Drain("d"))
     log.release(4)
 
 
@@ -759,7 +795,7 @@ def releases_overtake_hosts(log):
     log.release(4)
     log.say("b", 3, "failed", down=True)
     log.say("b", 4, "ask", "failed", message="it crashed")
-    log.write(ops.RetryRollout(STABLE))
+    log.write(RetryRollout(STABLE))
     log.say("b", 4, "ask")
 
 
@@ -776,41 +812,41 @@ def superseded_version_is_loaded(log):
 def tag_moves_twice_in_one_entry(log):
     log.serve("a")
     log.say("a", 2, "ask", "failed")
-    log.entry(*[(log.session, 100 + n, 100, ops.Tag("m", "stable", n).to_wire()) for n in (1, 2)])
+    log.entry(*[(log.session, 100 + n, 100, Tag("m", "stable", n).to_wire()) for n in (1, 2)])
 
 
 @story(6)
 def skipped_host_is_drained(log):
     log.serve("ab")
     log.say("a", 2, "ask", "failed", down=True)
-    log.write(ops.SkipHost(STABLE, "a"))
+    log.write(SkipHost(STABLE, "a"))
     log.lose("a")
-    log.write(ops.Drain("a"))
+    log.write(Drain("a"))
 
 
 @story(6)
 def failed_host_without_a_limit_is_drained(log):
     log.serve("ab", at_once=0)
     log.say("a", 2, "ask", "failed")
-    log.write(ops.Drain("a"))
+    log.write(Drain("a"))
 
 
 @story(6)
 def first_server_appears(log):
     log.register("a")
     log.release(1)
-    log.write(ops.AddPlacement(STABLE, at_once=1))
+    log.write(AddPlacement(STABLE, at_once=1))
     log.say("a", 1, "ask", "done", no_command=True)
     log.release(2)
     log.say("a", 2, "ask")
-    log.note(ops.ReadRollout(STABLE), lambda found: found.get("undo"))
+    log.note(ReadRollout(STABLE), lambda found: found.get("undo"))
 
 
 @story(9)
 def fields_of_servers(log):
-    running = ops.ReportRunning("a", 1, "m").to_wire()
+    running = ReportRunning("a", 1, "m").to_wire()
     log.write(*(running | {field: 1.5} for field in ("presence", "programs", "left")))
-    log.write(ops.AddPlacement("m").to_wire() | {"soak_ms": 1.5})
+    log.write(AddPlacement("m").to_wire() | {"soak_ms": 1.5})
 
 
 @story(9)
@@ -823,8 +859,8 @@ def percentage_beside_hosts_without_servers(log):
 def lost_host_is_unplaced(log):
     log.serve("a")
     log.say("a", 2, "ask", "failed", down=True)
-    log.write(ops.AddPlacement(STABLE, "pool=new", at_once=1))
-    log.write(ops.Preheat(STABLE))
+    log.write(AddPlacement(STABLE, "pool=new", at_once=1))
+    log.write(Preheat(STABLE))
 
 
 @story(9)
@@ -832,22 +868,22 @@ def rollback_beside_a_gone_server(log):
     log.serve("ab")
     log.say("ab", 2, "ask", "done")
     log.lose("b")
-    log.write(ops.Tag("m", "stable", 1))
+    log.write(Tag("m", "stable", 1))
     log.say("a", 1, "ask", "done")
-    log.write(ops.Tag("m", "stable", 2))
+    log.write(Tag("m", "stable", 2))
 
 
 @story(9)
 def agent_keeps_restarting_in_its_turn(log):
     log.serve("a")
     log.say("a", 2, "ask")
-    log.write(*(ops.RegisterAgent("a", "a", run=run) for run in (2, 3, 4)))
+    log.write(*(RegisterAgent("a", "a", run=run) for run in (2, 3, 4)))
 
 
 @story(9)
 def releases_complete_without_servers(log):
     log.serve("a")
-    log.write(ops.SetOwnRetention("m", 1))
+    log.write(SetOwnRetention("m", 1))
     for number in (2, 3, 4, 5):
         log.release(number)
         log.say("a", number, "ask", "done", no_command=True)
@@ -856,18 +892,18 @@ def releases_complete_without_servers(log):
 @story(9)
 def soak_outlasts_its_placement(log):
     log.serve("a", soak_ms=5_000)
-    log.write(ops.AddPlacement(STABLE, "host=a"), ops.AddPlacement(STABLE, "host=b", soak_ms=0))
+    log.write(AddPlacement(STABLE, "host=a"), AddPlacement(STABLE, "host=b", soak_ms=0))
     for on in ("host=b", ""):
-        log.write(ops.EndPlacement(STABLE, on))
+        log.write(EndPlacement(STABLE, on))
 
 
 @story(9)
 def servers_come_and_go(log):
     log.serve("abc")
-    log.write(ops.ReportRunning("b", 1, STABLE, runs=1, presence="absent", left="chat.py"))
+    log.write(ReportRunning("b", 1, STABLE, runs=1, presence="absent", left="chat.py"))
     log.say("a", 2, "ask", "failed", down=True, presence="crashing", programs="chat.py")
     log.register("d")
-    log.write(ops.ReportRunning("d", 1, STABLE, presence="waiting", programs="chat.py"))
+    log.write(ReportRunning("d", 1, STABLE, presence="waiting", programs="chat.py"))
     log.release(3)
     log.say("dcb", 3, "ask", "done", presence="serving", programs="chat.py")
 
@@ -894,10 +930,10 @@ def another_host_has_the_release(log):
 @story(7)
 def releases_are_given_up(log):
     log.serve("a")
-    log.write(*(ops.Tag("m", "stable", 1, gives_up=number) for number in (1, 2)))
+    log.write(*(Tag("m", "stable", 1, gives_up=number) for number in (1, 2)))
     log.release(3)
     log.say("a", 3, "ask", "done")
-    log.write(ops.Tag("m", "stable", 1, gives_up=4))
+    log.write(Tag("m", "stable", 1, gives_up=4))
 
 
 @story(6)
@@ -952,16 +988,16 @@ def fleet(count):
 
 def outlives_a_namesake(log, peer):
     """The agent's row says that it may be replaced, until the next review of that row."""
-    log.write(ops.RegisterAgent(f"{peer}-twin", peer, "pool=other", lease_ms=HOUR_MS))
+    log.write(RegisterAgent(f"{peer}-twin", peer, "pool=other", lease_ms=HOUR_MS))
     log.wait(1_000)
-    log.write(ops.ReportAgent(peer, peer, lease_ms=HOUR_MS))
+    log.write(ReportAgent(peer, peer, lease_ms=HOUR_MS))
 
 
 @story(9)
 def woken_agent_is_reviewed(log):
     log.serve("a", copies=1)
     outlives_a_namesake(log, "a")
-    log.write(ops.ReportFailures("a", ((content("2"), "no source"),)))
+    log.write(ReportFailures("a", ((content("2"), "no source"),)))
 
 
 @story(9)
@@ -975,7 +1011,7 @@ def chosen_agent_is_reviewed_with_a_release(log):
 def leaving_host_is_reviewed_with_each_report(log):
     log.serve("a", copies=1)
     log.register("b")
-    log.write(ops.Drain("a"))
+    log.write(Drain("a"))
     log.wait(100, 100)
     outlives_a_namesake(log, "a")
     log.say("b", 2, "ask")
@@ -995,9 +1031,9 @@ def failed_host_comes_back_with_the_version(log):
     log.act_as(user("ann"))
     log.serve("a")
     log.say("a", 2, "ask", "failed", down=True)
-    log.write(ops.RegisterAgent("a", "a", run=2))
-    (file,) = log.query(ops.Lookup(STABLE))["files"]
-    log.hold("a", "2", ready=ready_mark(STABLE, ops.FileRecord.from_wire(file)))
+    log.write(RegisterAgent("a", "a", run=2))
+    (file,) = log.query(Lookup(STABLE))["files"]
+    log.hold("a", "2", ready=ready_mark(STABLE, FileRecord.from_wire(file)))
 
 
 @story(9)
@@ -1007,16 +1043,16 @@ def gone_host_is_reviewed_with_other_rights(log):
     log.say("a", 2, "ask", "failed", message="no such layer")
     log.lose("a")
     log.release(3)
-    log.write(ops.CreateNamespace("other"))
+    log.write(CreateNamespace("other"))
 
 
 @story(9)
 def live_host_is_reviewed_with_a_revocation(log):
-    log.write(ops.RenewKey(user("bob").key, "publisher", "bob"))
+    log.write(RenewKey(user("bob").key, "publisher", "bob"))
     log.serve("a")
     log.say("a", 2, "ask", "failed", down=True)
     outlives_a_namesake(log, "a")
-    log.write(ops.Revoke(user("bob").key))
+    log.write(Revoke(user("bob").key))
 
 
 @story(9)
@@ -1031,7 +1067,7 @@ def dismissed_host_is_reviewed(log):
 def large_fleet_is_released_to_and_forgotten(log):
     log.release(1)
     log.register(peers := fleet(160), lease_ms=1_000)
-    log.write(ops.AddPlacement(STABLE, at_once=1))
+    log.write(AddPlacement(STABLE, at_once=1))
     log.say(peers, 1, "ask")
     log.release(2)
     log.wait(1_000, 0, 2 * HOUR_MS, 0)
@@ -1041,7 +1077,7 @@ def large_fleet_is_released_to_and_forgotten(log):
 def holder_joins_many_copies(log):
     log.release(1)
     log.register(fleet(65))
-    log.write(ops.AddPlacement(STABLE, copies=65))
+    log.write(AddPlacement(STABLE, copies=65))
     log.register("z")
     log.hold("z", "1")
 
@@ -1051,8 +1087,8 @@ def many_hosts_lack_room(log):
     log.release(1)
     for peer in fleet(100):
         host = "other" if peer == "p050" else "same"  # it has the lowest weight
-        log.write(ops.RegisterAgent(peer, host, store_limit_bytes=1))
-    log.write(ops.AddPlacement(STABLE, copies=2))
+        log.write(RegisterAgent(peer, host, store_limit_bytes=1))
+    log.write(AddPlacement(STABLE, copies=2))
 
 
 @story(9)
@@ -1061,7 +1097,7 @@ def many_holders_compete_and_check(log):
     for peer in fleet(251):
         log.register([peer], host="same")
         log.hold(peer, "1", can_check=True)
-    log.write(ops.AddPlacement(STABLE, copies=2))
+    log.write(AddPlacement(STABLE, copies=2))
     log.register("z")
     log.hold("z", "1")
-    log.write(ops.KeepVersion("m@v1", 1, check=True))
+    log.write(KeepVersion("m@v1", 1, check=True))

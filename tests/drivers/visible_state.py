@@ -6,7 +6,7 @@ from typing import Any
 
 import msgpack
 
-from tracker_raft.machine import TrackerMachine
+from tracker_raft.machine.tracker_machine import TrackerMachine
 
 
 def visible(machine: TrackerMachine) -> Any:

@@ -39,12 +39,25 @@ from tracker_raft.admin.backup.restore import read_backup
 from tracker_raft.cluster.state import Layout, ProcessMark
 from tracker_raft.config import Address, Member, NodeConfig
 from tracker_raft.errors import BadRequest, Damaged, LocalError, P2PError, Refused, Unsupported
-from tracker_raft.machine import TrackerMachine
 from tracker_raft.machine.snapshot import blocks as snapshot_format
-from tracker_raft.protocol import commands, log_view, wire
+from tracker_raft.machine.tracker_machine import TrackerMachine
+from tracker_raft.protocol import log_view, wire
+from tracker_raft.protocol.access import AddToken
 from tracker_raft.protocol.backup_format import BackupHead
+from tracker_raft.protocol.batches import PublishMany
 from tracker_raft.protocol.changes import Change
 from tracker_raft.protocol.entries import pack_entry, pack_operation, unpack_entry, unpack_operation
+from tracker_raft.protocol.fields import (
+    check_name,
+    check_tag,
+    parse_content_hex,
+    split_reference,
+    split_version,
+)
+from tracker_raft.protocol.files import Publish, publish_row
+from tracker_raft.protocol.operation import Operation
+from tracker_raft.protocol.operation_list import BY_NAME, parse
+from tracker_raft.protocol.records import FileRecord, PeerRecord
 from tracker_raft.raft.engine import filters
 from tracker_raft.raft.log import head as journal_head
 from tracker_raft.raft.log import records
@@ -127,7 +140,7 @@ def packed(*values: Any) -> list[bytes]:
     return [msgpack.packb(value) for value in values]
 
 
-def request(word: str, cls: type[commands.Operation]) -> dict[str, Any]:
+def request(word: str, cls: type[Operation]) -> dict[str, Any]:
     """A right request of this operation."""
     message: dict[str, Any] = {"id": 1, "op": word, "session": 1, "seq": 1, "low": 1}
     for spec in fields(cls):
@@ -143,7 +156,7 @@ def request(word: str, cls: type[commands.Operation]) -> dict[str, Any]:
 
 
 def requests() -> list[dict[str, Any]]:
-    return [request(word, cls) for word, cls in commands.BY_NAME.items()]
+    return [request(word, cls) for word, cls in BY_NAME.items()]
 
 
 def plain(value: Any) -> Any:
@@ -191,8 +204,8 @@ def operation(data: bytes) -> None:
     """A request of a client."""
     message = wire.decode_body(data)
     with contextlib.suppress(BadRequest):
-        commands.publish_row(message)
-    parsed = commands.parse(message)
+        publish_row(message)
+    parsed = parse(message)
     msgpack.packb(parsed.to_wire())
 
 
@@ -372,11 +385,11 @@ def delta_xor_patch(data: bytes) -> None:
 
 
 def _replies() -> list[bytes]:
-    file = commands.FileRecord("a", 1, CONTENT, 1, 1, 16384, tags=(("t", 1),))
+    file = FileRecord("a", 1, CONTENT, 1, 1, 16384, tags=(("t", 1),))
     change = Change(5, 0, "published", file, 1, 0, "t", (1, 2))
     return packed(
         {"file": file.to_wire()},
-        {"peer": commands.PeerRecord("p", "h:1", True, "z").to_wire()},
+        {"peer": PeerRecord("p", "h:1", True, "z").to_wire()},
         {"change": change.to_wire()},
         *(error("text", retry_after_s=1.0).to_wire() for error in errors.BY_CODE.values()
           if error is not errors.Compacted),
@@ -388,8 +401,8 @@ def reply(data: bytes) -> None:
     """What a tracker answers, read by a client."""
     message = wire.decode_body(data)
     for key, read in (
-        ("file", commands.FileRecord.from_wire),
-        ("peer", commands.PeerRecord.from_wire),
+        ("file", FileRecord.from_wire),
+        ("peer", PeerRecord.from_wire),
         ("change", Change.from_wire),
     ):
         if type(message.get(key)) is dict:
@@ -420,15 +433,15 @@ def text(data: bytes) -> None:
     """Names, references, tags, addresses, members."""
     value = data.decode("utf-8", "surrogateescape")
     for read in (
-        commands.split_reference,
-        commands.split_version,
-        commands.check_name,
-        commands.check_tag,
+        split_reference,
+        split_version,
+        check_name,
+        check_tag,
         Member.parse,
     ):
         with contextlib.suppress(BadRequest):
             read(value)
-    commands.parse_content_hex(value)
+    parse_content_hex(value)
     address = Address.parse(value)
     if Address.parse(str(address)) != address:
         raise AssertionError(f"{address!r} is not read back from {str(address)!r}")
@@ -505,9 +518,9 @@ def _snapshot_bytes() -> bytes:
         2, pack_entry(1, [pack_operation(0, 0, 0, {"op": "raise_version", "version": 3})])
     )
     join = {"op": "join", "peer": "p", "address": "h:1", "content": CONTENT, "lease_ms": 10_000}
-    bodies = [request("publish", commands.Publish), request("publish_many", commands.PublishMany),
+    bodies = [request("publish", Publish), request("publish_many", PublishMany),
               {"op": "tag", "name": "a/b", "tag": "t", "version": 1}, join,
-              {"op": "set_retention", "versions_kept": 4}, request("add_token", commands.AddToken),
+              {"op": "set_retention", "versions_kept": 4}, request("add_token", AddToken),
               {"op": "revoke", "key": CONTENT.hex()}]  # fmt: skip
     for number, body in enumerate(bodies, 1):
         row = {k: v for k, v in body.items() if k not in ("id", "session", "seq", "low")}

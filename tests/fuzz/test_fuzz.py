@@ -22,7 +22,7 @@ from tests.fuzz.campaign import Report, Run, blind, starting_corpus
 from tests.fuzz.mutate import mutated
 from tests.fuzz.targets import TARGETS, Target, close_replica, hello, requests
 from tracker_raft import TrackerClient
-from tracker_raft.cluster import Cluster
+from tracker_raft.cluster.local import Cluster
 
 EXECUTIONS = 800
 

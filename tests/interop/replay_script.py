@@ -5,7 +5,7 @@ import sys
 from pathlib import Path
 
 from tracker_raft.config import MachineLimits
-from tracker_raft.machine import TrackerMachine
+from tracker_raft.machine.tracker_machine import TrackerMachine
 
 found = {}
 for name, (limits, entries) in json.loads(Path(sys.argv[1]).read_text()).items():

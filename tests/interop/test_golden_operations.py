@@ -16,10 +16,13 @@ import pytest
 
 from tracker_raft.errors import P2PError
 from tracker_raft.identity import rights
-from tracker_raft.machine import LOG_OPERATIONS, TrackerMachine
-from tracker_raft.protocol import commands
+from tracker_raft.machine.operations import LOG_OPERATIONS
+from tracker_raft.machine.tracker_machine import TrackerMachine
+from tracker_raft.protocol import operation_list
 from tracker_raft.protocol.access import Actor
 from tracker_raft.protocol.entries import pack_entry, pack_operation
+from tracker_raft.protocol.operation import names_written
+from tracker_raft.protocol.operation_list import BY_NAME, SINCE, WRITES, parse
 
 GOLDEN = Path(__file__).with_name("golden_operations.json")
 LATER_FIELDS = {
@@ -172,7 +175,7 @@ class Replay:
         if op in ("describe_origin", "report_part", "release_part"):
             body["fence"] = self.fence or 1
         if op not in self.written:
-            self.written[op] = len(commands.names_written(commands.parse(body)))
+            self.written[op] = len(names_written(parse(body)))
         if self.random.random() < 0.02:
             body[self.random.choice([*choices])] = 1.5
         self.seq += 1
@@ -191,7 +194,7 @@ class Replay:
         for op, examples in READS.items():
             for fields in examples:
                 for actor in ACTORS:
-                    read = commands.parse({"op": op, **fields})
+                    read = parse({"op": op, **fields})
                     try:
                         found = machine.query(read, actor, self.time_ms + 7)
                         for host in found["hosts"] if op == "rollout" else ():
@@ -222,13 +225,13 @@ class Replay:
 
 def declared(op):
     """Kind, cluster version, role and fields of an operation, in one line."""
-    cls = commands.BY_NAME.get(op)
-    words = [f"since {commands.SINCE.get(op, 1)}", *(["logged"] if op in LOG_OPERATIONS else [])]
+    cls = BY_NAME.get(op)
+    words = [f"since {SINCE.get(op, 1)}", *(["logged"] if op in LOG_OPERATIONS else [])]
     if cls is None:
         return ", ".join(words)
     marks = {
-        "write": cls in commands.WRITES,
-        "read": cls in commands.READS,
+        "write": cls in WRITES,
+        "read": cls in operation_list.READS,
         "anonymous": op in rights.ANONYMOUS,
         "as peer": op in rights.AS_PEER,
     }
@@ -270,5 +273,5 @@ def test_a_log_gives_what_it_gave(golden, replay, part):
 
 
 if __name__ == "__main__":
-    operations = {op: declared(op) for op in sorted({*commands.BY_NAME, *LOG_OPERATIONS})}
+    operations = {op: declared(op) for op in sorted({*BY_NAME, *LOG_OPERATIONS})}
     print(json.dumps({"operations": operations, **Replay().results()}, indent=1))

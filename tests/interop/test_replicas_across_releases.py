@@ -14,9 +14,9 @@ from version_logs import SHORT, JobLog, ServerLog, UndoLog, copies, rising
 
 from tracker_raft.errors import BadRequest, Unsupported
 from tracker_raft.fleet.server.requests import AgentRequests
-from tracker_raft.machine import TrackerMachine
-from tracker_raft.protocol.commands import parse, too_early
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.protocol.entries import operation_name, pack_entry, pack_operation, unpack_entry
+from tracker_raft.protocol.operation_list import parse, too_early
 from tracker_raft.server.requests import _check_fields_allowed
 from tracker_raft.versions import OLDEST, RAISE_VERSION
 

@@ -15,9 +15,10 @@ from releases import FIRST, unpacked
 from signer import Signer
 
 from tracker_raft.errors import BadRequest
-from tracker_raft.machine import TrackerMachine
-from tracker_raft.protocol.commands import FileRecord, Lookup
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.protocol.entries import pack_entry, pack_operation
+from tracker_raft.protocol.files import Lookup
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.versions import NEWEST, OLDEST, SIGNED_SINCE
 
 TIME_MS = 1_700_000_000_000
@@ -26,7 +27,7 @@ import sys
 import msgpack
 from tracker_raft.commands import FileRecord
 from tracker_raft.errors import P2PError
-from tracker_raft.machine import TrackerMachine
+from tracker_raft.machine.tracker_machine import TrackerMachine
 
 kind, data = msgpack.unpackb(sys.stdin.buffer.read(), use_list=False)
 if kind == "record":

@@ -30,8 +30,10 @@ from machine_logs import (
 )
 
 from tracker_raft.errors import NotFound
-from tracker_raft.machine import TrackerMachine
-from tracker_raft.protocol.commands import List, Lookup, Peers, Retention
+from tracker_raft.machine.tracker_machine import TrackerMachine
+from tracker_raft.protocol.files import List, Lookup
+from tracker_raft.protocol.retention import Retention
+from tracker_raft.protocol.swarm import Peers
 
 unseeded = body(
     "set_retention",

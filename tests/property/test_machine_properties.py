@@ -22,8 +22,10 @@ from visible_state import visible
 
 from tracker_raft.config import MachineLimits
 from tracker_raft.errors import BY_CODE
-from tracker_raft.machine import LOG_OPERATIONS, TrackerMachine
-from tracker_raft.protocol.commands import BY_NAME, Peers
+from tracker_raft.machine.operations import LOG_OPERATIONS
+from tracker_raft.machine.tracker_machine import TrackerMachine
+from tracker_raft.protocol.operation_list import BY_NAME
+from tracker_raft.protocol.swarm import Peers
 
 pytestmark = pytest.mark.full
 

@@ -13,16 +13,12 @@ from machine_driver import Driver, content, publish
 
 from tracker_raft.config import MachineLimits
 from tracker_raft.errors import P2PError
-from tracker_raft.machine import TrackerMachine
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.protocol.access import Actor
-from tracker_raft.protocol.commands import (
-    List,
-    Lookup,
-    NamespaceMembers,
-    Namespaces,
-    Operation,
-    RoleRequests,
-)
+from tracker_raft.protocol.files import List, Lookup
+from tracker_raft.protocol.namespaces import NamespaceMembers, Namespaces
+from tracker_raft.protocol.operation import Operation
+from tracker_raft.protocol.role_requests import RoleRequests
 
 USERS = ("ann", "bob", "boss")
 KEYS = {user: content(user).hex() for user in USERS}

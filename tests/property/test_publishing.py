@@ -12,8 +12,9 @@ from hypothesis import strategies as st
 from machine_logs import ANN, BOB, LIMITS, OPEN, rows
 
 from tracker_raft.config import MachineLimits
-from tracker_raft.machine import TrackerMachine, tracker_machine
+from tracker_raft.machine import tracker_machine
 from tracker_raft.machine.names.publishing import run_together
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.protocol.entries import as_map, pack_entry, pack_operation, wire
 from tracker_raft.protocol.signatures import Signature
 from tracker_raft.versions import NEWEST, RAISE_VERSION

@@ -25,9 +25,10 @@ from machine_logs import (
 from visible_state import visible
 
 from tracker_raft.config import MachineLimits
-from tracker_raft.machine import TrackerMachine
-from tracker_raft.protocol.commands import INTEGER_MAX, ReadQuota
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.protocol.entries import operation_name
+from tracker_raft.protocol.quotas import ReadQuota
+from tracker_raft.support.checks import INTEGER_MAX
 
 ROOMY = replace(LIMITS, names_per_key=9, sessions_max=9)
 versions = st.builds(

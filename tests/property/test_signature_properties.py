@@ -11,7 +11,7 @@ from signer import NUMBERS, Signer
 
 from tracker_raft.client.trust.decision import signed_in
 from tracker_raft.identity.signing import is_signed
-from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.records import FileRecord
 
 CONTENT = bytes(range(32))
 ANN = Signer()

@@ -18,8 +18,9 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, precondition,
 from machine_logs import LIMITS, OPEN, RISE_3, Logged, as_array, briefly, rows, run, valid_bodies
 
 from tracker_raft.config import MachineLimits
-from tracker_raft.machine import SnapshotCursor, TrackerMachine
 from tracker_raft.machine.snapshot import blocks as snapshot_format
+from tracker_raft.machine.snapshot.cursor import SnapshotCursor
+from tracker_raft.machine.tracker_machine import TrackerMachine
 
 pytestmark = pytest.mark.full
 

@@ -16,11 +16,12 @@ from machine_logs import LIMITS, NAMES, Logged, logs, run
 
 from tracker_raft.config import MachineLimits, WireLimits
 from tracker_raft.errors import Compacted
-from tracker_raft.machine import TrackerMachine
 from tracker_raft.machine.names import history
 from tracker_raft.machine.names.history import unpack
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.protocol.changes import Change, Place
-from tracker_raft.protocol.commands import FileRecord, WatchChanges
+from tracker_raft.protocol.files import WatchChanges
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.server.watches import Watches
 from tracker_raft.support.boundary import Boundary
 

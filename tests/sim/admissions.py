@@ -23,25 +23,56 @@ from typing import Any
 
 from tests.sim.violations import Rule, Violation
 from tracker_raft.errors import BadRequest
-from tracker_raft.machine import TrackerMachine
+from tracker_raft.fleet.protocol.agents import ReportAgent
+from tracker_raft.fleet.protocol.copies import (
+    RegisterAgent,
+    ReleaseCopies,
+    ReportCopies,
+    ReportFailures,
+)
+from tracker_raft.fleet.protocol.jobs import BeginJob, Withdraw
+from tracker_raft.fleet.protocol.rollouts import ReportRunning, SkipHost
+from tracker_raft.fleet.protocol.staging import CommitStage, EndStage, RenewStage
+from tracker_raft.fleet.protocol.turns import ReportTurn, RetryRollout
 from tracker_raft.machine.operations import width
-from tracker_raft.protocol import commands
-from tracker_raft.protocol.commands import Operation
+from tracker_raft.machine.tracker_machine import TrackerMachine
+from tracker_raft.origins.protocol.operations import (
+    BindHash,
+    BindOrigin,
+    BindStream,
+    ClaimPart,
+    DescribeOrigin,
+    KeepListing,
+    ReleasePart,
+    ReportPart,
+)
+from tracker_raft.protocol.access import AddToken, RenewKey, Revoke, SetIdentity, UseToken
+from tracker_raft.protocol.audit import Audit, NoteAction
+from tracker_raft.protocol.backups import BeginBackup
+from tracker_raft.protocol.batches import PublishMany
 from tracker_raft.protocol.entries import LoggedOperation, operation_name, unpack_entry
+from tracker_raft.protocol.files import Publish
+from tracker_raft.protocol.namespaces import NamespaceMembers, Namespaces
+from tracker_raft.protocol.operation import Operation
+from tracker_raft.protocol.retention import SetOwnRetention, Tag
+from tracker_raft.protocol.role_requests import RequestRole
+from tracker_raft.protocol.rollover import AdvanceRollover, BeginRollover
+from tracker_raft.protocol.sessions import CloseSession, OpenSession
+from tracker_raft.protocol.swarm import Complete, Join, JoinMany, Leave
 from tracker_raft.raft.engine.engine import REGULAR
 
 Position = tuple[int, int]
 Trail = dict[Position, dict[str, Any]]
 """The rows of the audit trail, by place."""
 LEAVES_NO_TRACE = (
-    *(commands.Join, commands.JoinMany, commands.Complete, commands.Leave, commands.RequestRole),
-    *(commands.OpenSession, commands.CloseSession, commands.RenewKey, commands.ReportAgent),
-    *(commands.BeginRollover, commands.AdvanceRollover, commands.SetIdentity),
-    *(commands.ClaimPart, commands.DescribeOrigin, commands.ReportPart, commands.ReleasePart),
-    *(commands.BindStream, commands.BeginBackup, commands.BeginJob, commands.Withdraw),
-    *(commands.BindHash, commands.RegisterAgent, commands.ReportCopies, commands.ReleaseCopies),
-    *(commands.ReportFailures, commands.RenewStage, commands.ReportTurn, commands.ReportRunning),
-    commands.KeepListing,
+    *(Join, JoinMany, Complete, Leave, RequestRole),
+    *(OpenSession, CloseSession, RenewKey, ReportAgent),
+    *(BeginRollover, AdvanceRollover, SetIdentity),
+    *(ClaimPart, DescribeOrigin, ReportPart, ReleasePart),
+    *(BindStream, BeginBackup, BeginJob, Withdraw),
+    *(BindHash, RegisterAgent, ReportCopies, ReleaseCopies),
+    *(ReportFailures, RenewStage, ReportTurn, ReportRunning),
+    KeepListing,
 )
 """Operations that the audit trail does not list."""
 
@@ -72,9 +103,9 @@ class Admissions:
 
     told: list[Told] = field(default_factory=list)
     """In the order of time."""
-    lines: list[commands.AddToken] = field(default_factory=list)
+    lines: list[AddToken] = field(default_factory=list)
     """All join lines that operators handed out."""
-    usable: list[commands.AddToken] = field(default_factory=list)
+    usable: list[AddToken] = field(default_factory=list)
     """Those of which nobody was told that they are not valid any more."""
     keys: dict[str, str] = field(default_factory=dict)
     """The key that each client uses, but for those who are operators from the start."""
@@ -83,9 +114,9 @@ class Admissions:
 
     def look(self, machine: TrackerMachine, *, same_members: bool) -> None:
         """After entries were applied. Raises :class:`Violation`."""
-        for row in machine.query(commands.Namespaces())["namespaces"]:
+        for row in machine.query(Namespaces())["namespaces"]:
             namespace = row["namespace"]
-            members = machine.query(commands.NamespaceMembers(namespace))["members"]
+            members = machine.query(NamespaceMembers(namespace))["members"]
             if not any(member["role"] == "owner" for member in members):
                 raise Violation(Rule.NO_OWNER, f"{namespace!r} has the members {members}")
         last = machine.rollover.last
@@ -108,14 +139,14 @@ class Admissions:
     def _revoked(self) -> dict[str, float]:
         """When the revocation of each key was first acknowledged."""
         times: dict[str, float] = {}
-        for one in self._done(commands.Revoke):
+        for one in self._done(Revoke):
             times.setdefault(one.operation.key, one.told_s)  # type: ignore[attr-defined]
         return times
 
     def _check_revoked(self) -> None:
         revoked = self._revoked()
         for one in self.told:
-            admitted = isinstance(one.operation, commands.UseToken | commands.RenewKey)
+            admitted = isinstance(one.operation, UseToken | RenewKey)
             key = one.operation.key if admitted else one.key  # type: ignore[attr-defined]
             if one.succeeded and one.asked_s > revoked.get(key, math.inf):
                 raise Violation(
@@ -124,8 +155,8 @@ class Admissions:
 
     def _check_lines(self) -> None:
         revoked, joined = self._revoked(), defaultdict[bytes, dict[str, Told]](dict)
-        for one in self._done(commands.UseToken):
-            assert isinstance(one.operation, commands.UseToken)
+        for one in self._done(UseToken):
+            assert isinstance(one.operation, UseToken)
             joined[one.operation.token].setdefault(one.operation.key, one)
         for line in self.lines:
             keys = joined[line.token]
@@ -144,7 +175,7 @@ class Admissions:
     ) -> None:
         listed = {(row["index"], row["position"]): row for row in _audit_of(machine)}
         _check_rows(listed, logged)
-        revoked = sorted(self._done(commands.Revoke), key=lambda one: one.at, reverse=True)
+        revoked = sorted(self._done(Revoke), key=lambda one: one.at, reverse=True)
         ended = {one.operation.key: one.at for one in revoked}  # type: ignore[attr-defined]
         for place, row in listed.items():
             if place > ended.get(row["key"], place):
@@ -162,7 +193,7 @@ def _check_rows(listed: Trail, logged: dict[Position, LoggedOperation]) -> None:
     for place, row in listed.items():
         start = starts[bisect_right(starts, place) - 1]
         session, seq, _, body = logged[start]
-        is_note = operation_name(body) == commands.NoteAction.op
+        is_note = operation_name(body) == NoteAction.op
         if row["action"] != (body["action"] if is_note else operation_name(body)):
             raise Violation(Rule.AUDIT, f"{row} stands for {body}")
         what = (session, seq, place[1] - start[1]) if session else repr(body)
@@ -176,11 +207,11 @@ def _check_listed(one: Told, listed: Trail) -> None:
     expected = _changes(one.operation, one.reply["ok"]) if one.succeeded else 0
     match one.operation:
         # Outside of sessions, an attempt whose answer was lost may have run before, elsewhere.
-        case commands.UseToken(key=key):
+        case UseToken(key=key):
             own = (row for row in listed.values() if row["key"] == key)
-            found = [row for row in own if row["action"] == commands.UseToken.op]
+            found = [row for row in own if row["action"] == UseToken.op]
             is_right = not expected or bool(found)  # with another line, too
-        case commands.NoteAction(detail=detail):
+        case NoteAction(detail=detail):
             found = [row for row in listed.values() if row["detail"] == detail]
             is_right = len(found) == expected
         case _:
@@ -196,21 +227,21 @@ def _check_listed(one: Told, listed: Trail) -> None:
 def _changes(operation: Operation, ok: dict[str, Any]) -> int:
     """How many changes an operation made that got this reply."""
     match operation:
-        case commands.PublishMany():
+        case PublishMany():
             return len(operation.names) - len(ok["unchanged"])
-        case commands.Publish() | commands.BindOrigin():
+        case Publish() | BindOrigin():
             return int(ok["created"])
-        case commands.Tag() | commands.SetOwnRetention():
+        case Tag() | SetOwnRetention():
             return int(ok["changed"])
-        case commands.CommitStage() if ok["committed"]:
+        case CommitStage() if ok["committed"]:
             return ok["created"] + sum(one != ok["file"]["version"] for one in ok["before"])
-        case commands.CommitStage():
+        case CommitStage():
             return 0
-        case commands.RetryRollout():
+        case RetryRollout():
             return int(bool(ok["cleared"]))
-        case commands.SkipHost():
+        case SkipHost():
             return int(bool(ok["skipped"]))
-        case commands.EndStage():
+        case EndStage():
             return int(bool(ok["aborted"]))
         case _:
             return int(not isinstance(operation, LEAVES_NO_TRACE))
@@ -219,7 +250,7 @@ def _changes(operation: Operation, ok: dict[str, Any]) -> int:
 def _audit_of(machine: TrackerMachine) -> Iterator[dict[str, Any]]:
     place: Position | None = (0, 0)
     while place is not None:
-        page = machine.query(commands.Audit(*place))
+        page = machine.query(Audit(*place))
         yield from page["changes"]
         place = page["next"]
 

@@ -16,13 +16,12 @@ from tests.sim.admissions import Admissions, Told
 from tests.sim.cluster import SimCluster, SimNode
 from tests.sim.operations import content_of
 from tracker_raft.errors import P2PError
-from tracker_raft.machine import TrackerMachine
-from tracker_raft.protocol import commands
-from tracker_raft.protocol.access import AccessRole, Actor
-from tracker_raft.protocol.audit import NOTE_ID_BYTES
-from tracker_raft.protocol.commands import Operation
+from tracker_raft.machine.tracker_machine import TrackerMachine
+from tracker_raft.protocol.access import AccessRole, Actor, RenewKey
+from tracker_raft.protocol.audit import NOTE_ID_BYTES, NoteAction
 from tracker_raft.protocol.entries import pack_operation
-from tracker_raft.protocol.rollover import RolloverStep
+from tracker_raft.protocol.operation import Operation
+from tracker_raft.protocol.rollover import AdvanceRollover, RolloverStep
 from tracker_raft.raft.proposals.pending import Position, Reply, opened
 from tracker_raft.raft.replica import Replica
 from tracker_raft.versions import SESSIONS_GUARDED
@@ -55,7 +54,7 @@ class CertifiedTrackers:
         asker = Actor("operator", "somebody", content_of("somebody").hex(), "127.0.0.1")
         number = next(self._notes)
         note_id = content_of(f"note {number}")[:NOTE_ID_BYTES]
-        self._submit(node, commands.NoteAction(asker, "add_node", f"m{number}", note_id))
+        self._submit(node, NoteAction(asker, "add_node", f"m{number}", note_id))
 
     def _submit(self, node: SimNode, operation: Operation) -> None:
         replica, process = node.replica, node.process
@@ -70,8 +69,8 @@ class CertifiedTrackers:
     def _answered(self, asked_s: float, operation: Operation, reply: Reply, at: Position) -> None:
         if at == (0, 0):
             return
-        key = operation.by.key if isinstance(operation, commands.NoteAction) else ""
-        if isinstance(operation, commands.AdvanceRollover) and not operation.key:
+        key = operation.by.key if isinstance(operation, NoteAction) else ""
+        if isinstance(operation, AdvanceRollover) and not operation.key:
             self._world.counts["new authorities in use"] += "ok" in opened(reply)
         told = Told(asked_s, self._world.now_s, operation, opened(reply), at, key)
         self._admissions.told.append(told)
@@ -81,14 +80,14 @@ def due(replica: Replica, node: str, key: str) -> list[Operation]:
     """What the tracker ``node`` has to log."""
     machine: TrackerMachine = replica.machine
     if not machine.key_left_ms(key):
-        return [commands.RenewKey(key, AccessRole.TRACKER.value, node)]
+        return [RenewKey(key, AccessRole.TRACKER.value, node)]
     wanted = machine.rollover.last
     if wanted is None or wanted.issued_ms:
         return []
     steps: list[Operation] = []
     if key not in wanted.holders.split() and machine.rollover.may_hold(node, key):
-        steps.append(commands.AdvanceRollover(wanted.trackers, RolloverStep.HOLD.value, key))
+        steps.append(AdvanceRollover(wanted.trackers, RolloverStep.HOLD.value, key))
     members = [one.node for one in replica.membership.in_force.members]
     if replica.leads and not machine.rollover.lacking(members):
-        steps.append(commands.AdvanceRollover(wanted.trackers, RolloverStep.ISSUE.value))
+        steps.append(AdvanceRollover(wanted.trackers, RolloverStep.ISSUE.value))
     return steps

@@ -19,10 +19,9 @@ from tracker_raft.client.transport.request_session import RequestSession
 from tracker_raft.errors import Forbidden, P2PError, Unsupported
 from tracker_raft.identity import rights
 from tracker_raft.identity.principal import AccessRole, Principal
-from tracker_raft.protocol import commands
-from tracker_raft.protocol.access import Actor
-from tracker_raft.protocol.commands import Level, Operation
-from tracker_raft.protocol.rollover import RolloverStep
+from tracker_raft.protocol.access import Actor, AddToken, RenewKey, Revoke, UseToken
+from tracker_raft.protocol.operation import Level, Operation
+from tracker_raft.protocol.rollover import AdvanceRollover, BeginRollover, RolloverStep
 from tracker_raft.raft.proposals.pending import NOWHERE, ReplyCallback
 from tracker_raft.raft.replica import Replica
 from tracker_raft.server.admin import unless_revoked
@@ -61,9 +60,9 @@ class CertifiedClient(SimClient):
                 self._begin(self._use_line(self._joining))
             self.world.after(self.world.random.uniform(*PAUSE_S), None, self._next)
 
-    def _use_line(self, key: str) -> commands.UseToken:
+    def _use_line(self, key: str) -> UseToken:
         line = self.world.random.choice(self._admissions.usable)
-        return commands.UseToken(line.token, key, self.name, HOST)
+        return UseToken(line.token, key, self.name, HOST)
 
     def _new_call(self, operation: Operation, session: RequestSession | None) -> Call:
         return CertifiedCall(self, operation, session)
@@ -86,22 +85,22 @@ class CertifiedClient(SimClient):
         if usable and random.random() < 0.4:  # for one more machine, with the same line as others
             return self._use_line(self._new_key())
         if not self.actor.is_operator:
-            return commands.RenewKey(key, role, name)
+            return RenewKey(key, role, name)
         match random.randrange(8) if usable and keys else 0:
             case 0 | 1:
                 token = content_of(f"line {self._step} of {self.name}")
                 role = random.choice(("publisher", "publisher", "operator"))
                 ttl_ms = random.choice((1_000, 900_000))
-                return commands.AddToken(token, role, uses=random.randint(1, 3), ttl_ms=ttl_ms)
+                return AddToken(token, role, uses=random.randint(1, 3), ttl_ms=ttl_ms)
             case 2 | 3 | 4:
-                return commands.Revoke(random.choice(keys))
+                return Revoke(random.choice(keys))
             case 5 | 6:
                 made = (content_of(f"{kind} {self._step} of {self.name}") for kind in ("t", "c"))
                 members, urgent = self.watch.changes.voters, random.random() < 0.5
-                return commands.BeginRollover(*made, tuple(members), urgent)
+                return BeginRollover(*made, tuple(members), urgent)
             case _:
                 newest = self._admissions.authorities or content_of("nothing")
-                return commands.AdvanceRollover(newest, RolloverStep.FINISH.value)
+                return AdvanceRollover(newest, RolloverStep.FINISH.value)
 
     # -- what it is told ---------------------------------------------------------------------------
 
@@ -125,18 +124,18 @@ class CertifiedClient(SimClient):
             return
         match operation:
             # The lines for readers are made again and again, so nobody can count who used them.
-            case commands.AddToken(role=role) if role != "reader":
+            case AddToken(role=role) if role != "reader":
                 self._admissions.lines.append(operation)
                 self._admissions.usable.append(operation)
-            case commands.UseToken(key=new) if new == self._joining:
+            case UseToken(key=new) if new == self._joining:
                 self._joining, self._admissions.keys[self.name] = None, new
                 self.actor = Actor(reply["ok"]["role"], self.name, new, HOST)
-            case commands.BeginRollover():
+            case BeginRollover():
                 self._admissions.authorities = operation.trackers
 
     def _drop_line(self, refused: Operation) -> None:
         """If this was an attempt to use one, it is not valid any more."""
-        if isinstance(refused, commands.UseToken):
+        if isinstance(refused, UseToken):
             usable = self._admissions.usable
             usable[:] = [line for line in usable if line.token != refused.token]
 
@@ -156,11 +155,11 @@ class CertifiedCall(Call):
                 raise Forbidden(f"the certificate of {name} {REVOKED}; not run")
             if operation.op in rights.LEAST_ROLE:
                 rights.check(Principal(AccessRole(role), name, key), operation.op)
-        if isinstance(operation, commands.BeginRollover | commands.AdvanceRollover):
+        if isinstance(operation, BeginRollover | AdvanceRollover):
             propose = partial(super()._propose, replica, deadline_s, sink)
             unless_revoked(replica, self.actor, deadline_s, sink, propose)
             return
-        if not isinstance(operation, commands.UseToken):
+        if not isinstance(operation, UseToken):
             super()._propose(replica, deadline_s, sink)
             return
 

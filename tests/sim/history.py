@@ -22,12 +22,13 @@ import msgpack
 from tests.sim.violations import Rule, Violation
 from tests.sim.watchers import SimWatcher
 from tracker_raft.errors import BadRequest, P2PError
-from tracker_raft.machine import TrackerMachine
+from tracker_raft.fleet.protocol.placements import AwaitAssignments
 from tracker_raft.machine.names.history import unpack
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.protocol import wire
 from tracker_raft.protocol.access import Actor
-from tracker_raft.protocol.commands import AwaitAssignments, Level, Operation
 from tracker_raft.protocol.entries import ROWS_SINCE, operation_name, unpack_entry
+from tracker_raft.protocol.operation import Level, Operation
 from tracker_raft.raft.engine.engine import REGULAR
 
 CLOCK_RATE_MAX = 1.25

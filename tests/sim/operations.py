@@ -11,10 +11,109 @@ import hashlib
 from collections.abc import Collection, Sequence
 from random import Random
 
-from tracker_raft.protocol import commands
-from tracker_raft.protocol.access import Actor
-from tracker_raft.protocol.commands import AgentReport, IdentityMode, Level, NewFile, Operation
+from tracker_raft.fleet.protocol.agents import AgentReport, ReadAgents, ReportAgent
+from tracker_raft.fleet.protocol.copies import (
+    Drain,
+    KeepVersion,
+    ReadCopies,
+    ReadHeldCopies,
+    ReadInherited,
+    ReadMissingCopies,
+    ReadNeededCopies,
+    ReadRanks,
+    ReadReasons,
+    RegisterAgent,
+    ReleaseCopies,
+    ReportFailures,
+)
+from tracker_raft.fleet.protocol.jobs import BeginJob, ReadLineage, Withdraw
+from tracker_raft.fleet.protocol.placements import (
+    AddPlacement,
+    AwaitAssignments,
+    EndPlacement,
+    ReadPlacements,
+    ReadRollout,
+)
+from tracker_raft.fleet.protocol.releases import ReadProof
+from tracker_raft.fleet.protocol.staging import CheckPush
+from tracker_raft.origins.protocol.mirror_use import ReportMirror
+from tracker_raft.origins.protocol.operations import KeepListing, Origins, ReadListing, ReadOrigin
+from tracker_raft.protocol.access import (
+    Actor,
+    AddToken,
+    Enroll,
+    IdentityMode,
+    Keys,
+    ObtainIdentity,
+    ReadAuthority,
+    RemoveToken,
+    RenewCertificate,
+    Revoke,
+    SetIdentity,
+    Tokens,
+)
+from tracker_raft.protocol.audit import Audit
+from tracker_raft.protocol.backups import BeginBackup, NoteBackup
+from tracker_raft.protocol.batches import NewFile, NextVersions, PublishMany
+from tracker_raft.protocol.files import (
+    List,
+    Lookup,
+    Publish,
+    PublishIf,
+    Remove,
+    RemoveIf,
+    Versions,
+    WatchChanges,
+)
+from tracker_raft.protocol.namespaces import (
+    CloseNamespace,
+    CreateNamespace,
+    DissolveNamespace,
+    GiveNamespace,
+    Grant,
+    LeaveNamespace,
+    NamespaceMembers,
+    NamespaceRole,
+    Namespaces,
+)
+from tracker_raft.protocol.operation import Level, Operation
+from tracker_raft.protocol.publishers import PublisherList, ReadPublishers, SignPublishers
+from tracker_raft.protocol.quotas import ReadQuota, SetQuota
+from tracker_raft.protocol.retention import (
+    ReadDropped,
+    Retention,
+    RetentionOf,
+    SetOwnRetention,
+    SetRetention,
+    Tag,
+    Untag,
+)
+from tracker_raft.protocol.role_requests import AnswerRequest, RequestRole, RoleRequests
+from tracker_raft.protocol.rollover import RotateAuthorities
+from tracker_raft.protocol.sessions import CloseSession, OpenSession
 from tracker_raft.protocol.signatures import Signature, key_id
+from tracker_raft.protocol.swarm import (
+    Complete,
+    Invitations,
+    Invite,
+    Join,
+    JoinMany,
+    Leave,
+    Peers,
+    Renew,
+)
+from tracker_raft.protocol.trackers import (
+    AddNode,
+    Ping,
+    ReadLog,
+    ReadStats,
+    RemoveNode,
+    SnapshotPart,
+    Status,
+    TakeSnapshot,
+    TransferLeadership,
+)
+from tracker_raft.protocol.write_queue import QueueJob, QueueWrite
 
 PIECE_BYTES = 512 * 1024
 LEASE_MS = 2_000
@@ -22,7 +121,7 @@ ADDRESS = "127.0.0.1:1"
 TAG = "stable"
 CLIENTS = "c0", "c1", "c2", "c3"
 """Each is also the namespace of what it publishes."""
-ROLES = [role.value for role in commands.NamespaceRole]
+ROLES = [role.value for role in NamespaceRole]
 SHORT_MS = 1_000
 """The shortest time after which versions without a peer are removed."""
 
@@ -48,40 +147,40 @@ def draw_write(random: Random, client: str, step: int) -> Operation:
     content = content_of(text)
     match random.randrange(21):
         case 0 | 1 | 2 | 3 | 4:
-            return commands.Publish(text, content, 1, 100, PIECE_BYTES)
+            return Publish(text, content, 1, 100, PIECE_BYTES)
         case 8 if step % 2:
             file = newest(client), content, 1, 100, PIECE_BYTES
-            return commands.PublishIf(*file, replace=True, expected=0, tag=TAG)
+            return PublishIf(*file, replace=True, expected=0, tag=TAG)
         case 5 | 6 | 7 | 8:
-            return commands.Publish(newest(client), content, 1, 100, PIECE_BYTES, replace=True)
+            return Publish(newest(client), content, 1, 100, PIECE_BYTES, replace=True)
         case 9:
             files = [f"{text}/{number}" for number in range(random.randint(1, 3))]
-            return commands.PublishMany.of(
+            return PublishMany.of(
                 [NewFile(name, content_of(name), 1, 100, PIECE_BYTES) for name in files]
             )
         case 10:
-            return commands.Remove(f"{client}/{random.randrange(step + 1)}")
+            return Remove(f"{client}/{random.randrange(step + 1)}")
         case 11:
             name = f"{client}/{random.randrange(step + 1)}"
-            return commands.RemoveIf(name, expected=1) if step % 2 else commands.Remove(name)
+            return RemoveIf(name, expected=1) if step % 2 else Remove(name)
         case 12:
-            return commands.Tag(newest(client), TAG, random.randint(1, 1 + step // 5))
+            return Tag(newest(client), TAG, random.randint(1, 1 + step // 5))
         case 13 if step % 4 == 3:
-            return commands.SetOwnRetention(newest(client), step % 3)
+            return SetOwnRetention(newest(client), step % 3)
         case 13:
-            return commands.Untag(newest(client), TAG)
+            return Untag(newest(client), TAG)
         case 14:
             gone_ms = random.choice((0, 0, SHORT_MS))
-            return commands.SetRetention(random.choice((0, 2, 4)), gone_ms, gone_ms)
+            return SetRetention(random.choice((0, 2, 4)), gone_ms, gone_ms)
         case 15:
-            return commands.JoinMany(client, ADDRESS, (content,), lease_ms=LEASE_MS)
+            return JoinMany(client, ADDRESS, (content,), lease_ms=LEASE_MS)
         case 16 | 17:
-            return commands.Join(client, ADDRESS, content, lease_ms=LEASE_MS)
+            return Join(client, ADDRESS, content, lease_ms=LEASE_MS)
         case 18:
             joined = random.randint(max(0, step - 9), step)  # else it has left by now
-            return commands.Complete(client, content_of(f"{client}/{joined}"))
+            return Complete(client, content_of(f"{client}/{joined}"))
         case 19:
-            return commands.Leave(client)
+            return Leave(client)
         case _:
             return draw_placement_write(random, client, step)
 
@@ -91,20 +190,18 @@ def draw_placement_write(random: Random, client: str, step: int) -> Operation:
     match random.randrange(6):
         case 0 | 1:
             copies, ttl_ms = random.choice((0, 2)), random.choice((0, LEASE_MS))
-            return commands.AddPlacement(newest(client), copies=copies, ttl_ms=ttl_ms)
+            return AddPlacement(newest(client), copies=copies, ttl_ms=ttl_ms)
         case 2:
-            return commands.EndPlacement(newest(client))
+            return EndPlacement(newest(client))
         case 3 | 4:
             wanted = content_of(f"{client}/{random.randrange(step + 1)}")
             report = AgentReport(wanted, percent=step % 101)
-            return commands.ReportAgent(client, client, lease_ms=LEASE_MS, reports=(report,))
+            return ReportAgent(client, client, lease_ms=LEASE_MS, reports=(report,))
         case _:
-            kept = commands.KeepVersion(newest(client), step % 3)
-            released = commands.ReleaseCopies(client, (content_of(f"{client}/{step - 1}"),))
-            registered = commands.RegisterAgent(client, client, lease_ms=LEASE_MS)
-            backup = (
-                commands.NoteBackup(made_s=1 + step) if step % 8 < 4 else commands.BeginBackup()
-            )
+            kept = KeepVersion(newest(client), step % 3)
+            released = ReleaseCopies(client, (content_of(f"{client}/{step - 1}"),))
+            registered = RegisterAgent(client, client, lease_ms=LEASE_MS)
+            backup = NoteBackup(made_s=1 + step) if step % 8 < 4 else BeginBackup()
             return (kept, released, registered, backup)[step % 4]
 
 
@@ -122,33 +219,33 @@ def draw_team_write(random: Random, keys: Sequence[str] = ()) -> Operation:
     role = random.choice(ROLES)
     match random.randrange(18):
         case 0 | 1:
-            return commands.CreateNamespace(namespace)
+            return CreateNamespace(namespace)
         case 2:
-            return commands.SetIdentity(IdentityMode.OFFERED.value)
+            return SetIdentity(IdentityMode.OFFERED.value)
         case 3:
-            return commands.Grant(namespace, user, random.choice(("", role)))
+            return Grant(namespace, user, random.choice(("", role)))
         case 4:
-            return commands.GiveNamespace(namespace, user)
+            return GiveNamespace(namespace, user)
         case 5:
-            return commands.LeaveNamespace(namespace)
+            return LeaveNamespace(namespace)
         case 6:
-            return commands.CloseNamespace(namespace, random.choice((True, False)))
+            return CloseNamespace(namespace, random.choice((True, False)))
         case 7:
-            return commands.DissolveNamespace(namespace)
+            return DissolveNamespace(namespace)
         case 8 | 9 | 10:
-            return commands.RequestRole(namespace, role)
+            return RequestRole(namespace, role)
         case 11 | 12:
-            return commands.AnswerRequest(namespace, user, random.choice(("", role, "owner")))
+            return AnswerRequest(namespace, user, random.choice(("", role, "owner")))
         case 13:
-            return commands.AddToken(content_of(namespace), role="reader")
+            return AddToken(content_of(namespace), role="reader")
         case 14:
-            return commands.RemoveToken(content_of(namespace))
+            return RemoveToken(content_of(namespace))
         case 15:
             return _draw_list(random, namespace, user)
         case 16:
-            return commands.SetQuota(user, names=random.choice((-1, 0, 20)), size=100)
+            return SetQuota(user, names=random.choice((-1, 0, 20)), size=100)
         case _:
-            return commands.Revoke(content_of("stranger").hex())
+            return Revoke(content_of("stranger").hex())
 
 
 def _draw_list(random: Random, namespace: str, user: str) -> Operation:
@@ -156,19 +253,19 @@ def _draw_list(random: Random, namespace: str, user: str) -> Operation:
     key, time_ms = content_of(random.choice(CLIENTS)), random.randint(1, 3)
     signature = Signature(time_ms, bytes(16), key, time_ms)
     owners = frozenset((key_id(key), user))
-    keys = commands.PublisherList(namespace, signature, owners, frozenset(), {}).body()
-    return commands.SignPublishers(namespace, signature.packed(), keys, time_ms - 1)
+    keys = PublisherList(namespace, signature, owners, frozenset(), {}).body()
+    return SignPublishers(namespace, signature.packed(), keys, time_ms - 1)
 
 
 def draw_team_read(random: Random) -> Operation:
     namespace = random.choice(CLIENTS)
-    reads = commands.Namespaces(), commands.NamespaceMembers(namespace), commands.RoleRequests()
+    reads = Namespaces(), NamespaceMembers(namespace), RoleRequests()
     more = (
-        commands.ReadQuota(actor_of(namespace).key),
-        commands.Keys(),
-        commands.ReadPublishers(namespace),
+        ReadQuota(actor_of(namespace).key),
+        Keys(),
+        ReadPublishers(namespace),
     )
-    return random.choice((*reads, *more, commands.Audit(), commands.Tokens()))
+    return random.choice((*reads, *more, Audit(), Tokens()))
 
 
 def draw_read(
@@ -179,37 +276,37 @@ def draw_read(
     name = f"{client}/{random.randrange(steps + 1)}"
     match random.randrange(10):
         case 0 | 1:
-            return level, commands.Lookup(name)
+            return level, Lookup(name)
         case 2 | 3:
-            return level, commands.Lookup(newest(client))
+            return level, Lookup(newest(client))
         case 4:
-            return level, commands.Lookup(content=content_of(name))
+            return level, Lookup(content=content_of(name))
         case 5 if name.endswith(("1", "5")):
-            return level, commands.RetentionOf(newest(client), (client,))
+            return level, RetentionOf(newest(client), (client,))
         case 5 if name.endswith("7"):
-            return level, commands.ReadReasons(client, (content_of(name),))
+            return level, ReadReasons(client, (content_of(name),))
         case 5 if name.endswith("4"):
-            return level, commands.ReadInherited(content_of(name))
+            return level, ReadInherited(content_of(name))
         case 5 if name.endswith("3"):
-            return level, commands.ReadDropped((content_of(name),))
+            return level, ReadDropped((content_of(name),))
         case 5:
-            return level, commands.Versions(newest(client))
+            return level, Versions(newest(client))
         case 6:
-            return level, commands.List(f"{client}/", limit=10)
+            return level, List(f"{client}/", limit=10)
         case 7:
-            return level, commands.Peers(content_of(name))
+            return level, Peers(content_of(name))
         case 8:
-            return level, commands.ReadOrigin(random.choice([*bound] or [name]))
+            return level, ReadOrigin(random.choice([*bound] or [name]))
         case _:
             return level, draw_rare_read(random, client, name)
 
 
 def draw_rare_read(random: Random, client: str, name: str) -> Operation:
-    reads = commands.Retention(), commands.Origins(), commands.NextVersions((name, newest(client)))
-    placed = commands.ReadAgents(), commands.ReadPlacements(), commands.ReadRollout(newest(client))
-    copies = commands.ReadCopies(newest(client)), commands.ReadMissingCopies()
-    push = commands.CheckPush(pushed(client), copies=1), commands.Lookup(pushed(client))
-    drawn = random.choice((*reads, *placed, commands.AwaitAssignments(client)))
+    reads = Retention(), Origins(), NextVersions((name, newest(client)))
+    placed = ReadAgents(), ReadPlacements(), ReadRollout(newest(client))
+    copies = ReadCopies(newest(client)), ReadMissingCopies()
+    push = CheckPush(pushed(client), copies=1), Lookup(pushed(client))
+    drawn = random.choice((*reads, *placed, AwaitAssignments(client)))
     return (*[drawn] * 4, *copies, *push)[content_of(name)[0] % 8]
 
 
@@ -217,39 +314,39 @@ _OF_JOBS = "tests.sim.fleet.losses runs real jobs, with a second replica"
 _BY_ITSELF = "a tracker answers it by itself, in :mod:`tracker_raft.server`, which is not simulated"
 _OF_STORES = "it needs an agent with a store: :mod:`tests.sim.fleet`"
 NOT_DRAWN: dict[type[Operation], str] = {
-    commands.OpenSession: "a client without a session asks it: :mod:`tests.sim.workload`",
-    commands.CloseSession: "as for :class:`OpenSession`",
-    commands.Renew: "trackers log renewals together: :meth:`tests.sim.cluster.SimNode.renew`",
-    commands.WatchChanges: "a long poll: :mod:`tests.sim.watchers`",
-    commands.AddNode: "by the operator of the members: :mod:`tests.sim.members`",
-    commands.RemoveNode: "as for :class:`AddNode`",
-    commands.TransferLeadership: "a fault, 'hand over': :mod:`tests.sim.faults`",
-    commands.Enroll: "logged as :class:`UseToken`, with --identity: :mod:`tests.sim.certified`",
-    commands.RenewCertificate: "logged as :class:`RenewKey`, with --identity",
-    commands.RotateAuthorities: "logged as :class:`BeginRollover`, with --identity",
-    commands.ObtainIdentity: "it makes files and TLS connections, which are not simulated",
-    commands.Drain: _OF_STORES,
-    commands.ReportFailures: _OF_STORES,
-    commands.ReadHeldCopies: _OF_STORES,
-    commands.ReadRanks: _OF_STORES,
-    commands.ReadNeededCopies: _OF_STORES,
-    commands.ReadAuthority: _BY_ITSELF,
-    commands.Status: _BY_ITSELF,
-    commands.ReadStats: _BY_ITSELF,
-    commands.Ping: _BY_ITSELF,
-    commands.ReadLog: _BY_ITSELF,
-    commands.TakeSnapshot: _BY_ITSELF,
-    commands.SnapshotPart: _BY_ITSELF,
-    commands.ReportMirror: _BY_ITSELF,
-    commands.QueueWrite: _BY_ITSELF,
-    commands.QueueJob: _BY_ITSELF,
-    commands.KeepListing: "a cache that no rule reads",
-    commands.ReadListing: "a cache that no rule reads",
-    commands.BeginJob: _OF_JOBS,
-    commands.Withdraw: _OF_JOBS,
-    commands.ReadLineage: _OF_JOBS,
-    commands.ReadProof: _OF_STORES,
-    commands.Invite: _BY_ITSELF,
-    commands.Invitations: _BY_ITSELF,
+    OpenSession: "a client without a session asks it: :mod:`tests.sim.workload`",
+    CloseSession: "as for :class:`OpenSession`",
+    Renew: "trackers log renewals together: :meth:`tests.sim.cluster.SimNode.renew`",
+    WatchChanges: "a long poll: :mod:`tests.sim.watchers`",
+    AddNode: "by the operator of the members: :mod:`tests.sim.members`",
+    RemoveNode: "as for :class:`AddNode`",
+    TransferLeadership: "a fault, 'hand over': :mod:`tests.sim.faults`",
+    Enroll: "logged as :class:`UseToken`, with --identity: :mod:`tests.sim.certified`",
+    RenewCertificate: "logged as :class:`RenewKey`, with --identity",
+    RotateAuthorities: "logged as :class:`BeginRollover`, with --identity",
+    ObtainIdentity: "it makes files and TLS connections, which are not simulated",
+    Drain: _OF_STORES,
+    ReportFailures: _OF_STORES,
+    ReadHeldCopies: _OF_STORES,
+    ReadRanks: _OF_STORES,
+    ReadNeededCopies: _OF_STORES,
+    ReadAuthority: _BY_ITSELF,
+    Status: _BY_ITSELF,
+    ReadStats: _BY_ITSELF,
+    Ping: _BY_ITSELF,
+    ReadLog: _BY_ITSELF,
+    TakeSnapshot: _BY_ITSELF,
+    SnapshotPart: _BY_ITSELF,
+    ReportMirror: _BY_ITSELF,
+    QueueWrite: _BY_ITSELF,
+    QueueJob: _BY_ITSELF,
+    KeepListing: "a cache that no rule reads",
+    ReadListing: "a cache that no rule reads",
+    BeginJob: _OF_JOBS,
+    Withdraw: _OF_JOBS,
+    ReadLineage: _OF_JOBS,
+    ReadProof: _OF_STORES,
+    Invite: _BY_ITSELF,
+    Invitations: _BY_ITSELF,
 }
 """Operations that no client draws, and why."""

@@ -23,8 +23,9 @@ from tests.sim.violations import Rule, Violation
 from tests.sim.world import World
 from tracker_raft.errors import P2PError
 from tracker_raft.identity.known_founding import KnownFounding
-from tracker_raft.protocol import commands
 from tracker_raft.protocol.entries import pack_operation
+from tracker_raft.protocol.files import Publish
+from tracker_raft.protocol.sessions import OpenSession
 from tracker_raft.raft.proposals.pending import opened
 from tracker_raft.raft.reconfiguration.history_keeper import MEMBERS_WAIT_S
 from tracker_raft.versions import NEWEST
@@ -154,7 +155,7 @@ class Site:
     def write(self, leader: Machine) -> int:
         self.written += 1
         number, directory = self.written, leader.directory
-        publish = commands.Publish(str(number), content_of(str(number)), 1, 100, PIECE_BYTES)
+        publish = Publish(str(number), content_of(str(number)), 1, 100, PIECE_BYTES)
 
         def send(packed: bytes, done: Callable[..., None]) -> None:
             if leader.replica is not None:
@@ -169,7 +170,7 @@ class Site:
             if "ok" in opened(reply):
                 self.acknowledged[number] = directory
 
-        send(pack_operation(0, 0, 0, commands.OpenSession().to_wire()), has_session)
+        send(pack_operation(0, 0, 0, OpenSession().to_wire()), has_session)
         return number
 
     def _call(self, leader: Machine, work: Callable[..., object], *args: object) -> None:

@@ -11,8 +11,18 @@ from random import Random
 from typing import Any
 
 from tests.sim.operations import PIECE_BYTES, content_of
-from tracker_raft.protocol import commands
-from tracker_raft.protocol.commands import Operation
+from tracker_raft.origins.protocol.operations import (
+    BindHash,
+    BindOrigin,
+    BindStream,
+    ClaimPart,
+    DescribeOrigin,
+    ReleasePart,
+    ReportPart,
+    UnbindOrigin,
+)
+from tracker_raft.protocol.files import Publish
+from tracker_raft.protocol.operation import Operation
 
 PIECES = 4
 PART_PIECES = 2
@@ -58,55 +68,55 @@ class OriginReader:
         drawn = random.random()
         if not self._bound or drawn < 0.1:
             name = f"{self._client}/{step}"
-            return commands.BindOrigin(name, f"https://origin/{name}", readers=2)
+            return BindOrigin(name, f"https://origin/{name}", readers=2)
         if drawn > 0.95:
-            bind = commands.BindStream if drawn > 0.975 else commands.BindHash
+            bind = BindStream if drawn > 0.975 else BindHash
             return bind(content_of(str(random.randrange(3))), 1)
         if self._own and drawn < 0.3:
             name, self._own = self._own, ""
             if drawn < 0.2:
-                return commands.UnbindOrigin(name)
-            return commands.Publish(name, content_of(name), 1, 100, PIECE_BYTES)
+                return UnbindOrigin(name)
+            return Publish(name, content_of(name), 1, 100, PIECE_BYTES)
         name = random.choice([*self._bound])
         draft = self._bound[name]
         lost = random.choice((0, 0, 0, 1)) if draft else 0
-        return commands.ClaimPart(name, self._client, draft, lost)
+        return ClaimPart(name, self._client, draft, lost)
 
     def _go_on(self, random: Random, claim: Claim) -> Operation:
         drawn = random.random()
         held = claim.name, self._client
         if drawn < 0.1:
             changed = drawn < 0.03
-            return commands.ReleasePart(*held, claim.part, claim.fence, "it timed out", changed)
+            return ReleasePart(*held, claim.part, claim.fence, "it timed out", changed)
         if claim.part == 0:
             draft = draft_of(claim.name)
             sizes = 100, PIECES * PIECE_BYTES, PIECES, PART_PIECES
-            return commands.DescribeOrigin(*held, claim.fence, draft, *sizes, in_order=drawn < 0.3)
+            return DescribeOrigin(*held, claim.fence, draft, *sizes, in_order=drawn < 0.3)
         number = random.randint(0, PART_PIECES - claim.done)
         hashes = b"".join(content_of(f"{claim} {piece}") for piece in range(number))
-        return commands.ReportPart(*held, claim.part, claim.fence, claim.done, hashes)
+        return ReportPart(*held, claim.part, claim.fence, claim.done, hashes)
 
     def told(self, operation: Operation, reply: dict[str, Any]) -> None:
         """``operation`` has this reply from the log."""
         ok = reply.get("ok")
         match operation:
-            case commands.BindOrigin(name) if ok:
+            case BindOrigin(name) if ok:
                 self._own = name
                 self._bound[name] = b""
-            case commands.UnbindOrigin(name) | commands.Publish(name) if ok is not None:
+            case UnbindOrigin(name) | Publish(name) if ok is not None:
                 self._bound.pop(name, None)
-            case commands.ClaimPart(name) if reply.get("error") == "not_found":
+            case ClaimPart(name) if reply.get("error") == "not_found":
                 self._bound.pop(name, None)
-            case commands.ClaimPart(name) if ok and ok["fence"]:
+            case ClaimPart(name) if ok and ok["fence"]:
                 self._claim = Claim(name, ok["part"], ok["fence"], ok["done"])
-            case commands.ClaimPart(name, draft=draft) if ok and name in self._bound:
+            case ClaimPart(name, draft=draft) if ok and name in self._bound:
                 # All parts are taken, or somebody described the origin and was not told so.
                 self._bound[name] = b"" if draft else draft_of(name)
-            case commands.DescribeOrigin(name, draft=draft) if ok is not None:
+            case DescribeOrigin(name, draft=draft) if ok is not None:
                 self._bound[name] = draft
-            case commands.ReleasePart(name, changed=True) if ok is not None:
+            case ReleasePart(name, changed=True) if ok is not None:
                 self._bound[name] = b""
-            case commands.ReportPart(name, _, part, fence, done, hashes) if ok:
+            case ReportPart(name, _, part, fence, done, hashes) if ok:
                 done += len(hashes) // len(content_of(""))
                 if done < PART_PIECES:
                     self._claim = Claim(name, part, fence, done)

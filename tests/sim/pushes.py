@@ -8,8 +8,10 @@ from random import Random
 from typing import Any
 
 from tests.sim.operations import ADDRESS, PIECE_BYTES, TAG, content_of, pushed
-from tracker_raft.protocol import commands
-from tracker_raft.protocol.commands import Operation
+from tracker_raft.fleet.protocol.copies import RegisterAgent, ReportCopies
+from tracker_raft.fleet.protocol.staging import CommitStage, EndStage, RenewStage, Stage
+from tracker_raft.protocol.operation import Operation
+from tracker_raft.protocol.swarm import Join
 
 BEGIN_SHARE = 0.02
 GO_ON_SHARE = 0.7
@@ -38,22 +40,22 @@ class Pusher:
         lease = pushed(self._client), self._content, 1 + step
         wish = {"copies": 1, "on": f"host={agent}", "lease_ms": LEASE_MS}
         steps = [
-            commands.RegisterAgent(agent, agent, lease_ms=LEASE_MS),
-            commands.Join(agent, ADDRESS, self._content, complete=True, lease_ms=LEASE_MS),
-            commands.ReportCopies(agent, 0, (self._content,), room_bytes=100),
-            commands.Stage(*lease, 1, 100, PIECE_BYTES, (TAG,), **wish),
-            commands.RenewStage(*lease),
-            commands.CommitStage(*lease, (TAG,)),
-            commands.EndStage(*lease, finished=random.random() < 0.5),
+            RegisterAgent(agent, agent, lease_ms=LEASE_MS),
+            Join(agent, ADDRESS, self._content, complete=True, lease_ms=LEASE_MS),
+            ReportCopies(agent, 0, (self._content,), room_bytes=100),
+            Stage(*lease, 1, 100, PIECE_BYTES, (TAG,), **wish),
+            RenewStage(*lease),
+            CommitStage(*lease, (TAG,)),
+            EndStage(*lease, finished=random.random() < 0.5),
         ]
         return steps[: random.choice((4, 6, 7, 7))]
 
     def told(self, operation: Operation, reply: dict[str, Any]) -> None:
         """``operation`` has this reply from the log."""
         match operation:
-            case commands.ReportCopies() if found := re.search(
+            case ReportCopies() if found := re.search(
                 r"at revision (\d+)", reply.get("message", "")
             ):
                 self._next.insert(0, replace(operation, revision=int(found[1])))
-            case commands.Stage() if "ok" not in reply:
+            case Stage() if "ok" not in reply:
                 self._next = []

@@ -14,8 +14,8 @@ from tests.sim.cluster import SimCluster
 from tests.sim.invariants import Watch
 from tests.sim.run import library_globals
 from tests.sim.world import World
-from tracker_raft.protocol.commands import OpenSession
 from tracker_raft.protocol.entries import pack_operation
+from tracker_raft.protocol.sessions import OpenSession
 from tracker_raft.raft.engine.engine import Role
 
 STEP_S = 5.0

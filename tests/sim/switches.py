@@ -7,8 +7,13 @@ from random import Random
 from typing import Any
 
 from tests.sim.operations import PIECE_BYTES, content_of
-from tracker_raft.protocol import commands
-from tracker_raft.protocol.commands import Operation, TurnStep
+from tracker_raft.fleet.protocol.copies import RegisterAgent
+from tracker_raft.fleet.protocol.placements import AddPlacement, ReadRollout
+from tracker_raft.fleet.protocol.releases import ReadReleases
+from tracker_raft.fleet.protocol.rollouts import Preheat, ReportRunning, ReportSwitch, SkipHost
+from tracker_raft.fleet.protocol.turns import ReadSwitches, ReportTurn, RetryRollout, TurnStep
+from tracker_raft.protocol.files import Publish
+from tracker_raft.protocol.operation import Operation
 
 LAST_DIGIT = 6
 """Of the seeds with rollouts. Those that catch mutants end in others, and keep their histories."""
@@ -34,13 +39,13 @@ class Switcher:
             return None
         self._next = self._next or self._plan(step)
         drawn = self._next.pop(0)
-        if isinstance(drawn, commands.ReportTurn):
+        if isinstance(drawn, ReportTurn):
             return replace(drawn, version=self._version, serial=step)
         return drawn
 
     def draw_read(self) -> Operation | None:
         """None: the next read is not about a rollout."""
-        reads = commands.ReadSwitches(), commands.ReadRollout(self._name), commands.ReadReleases()
+        reads = ReadSwitches(), ReadRollout(self._name), ReadReleases()
         return self._random.choice(reads) if self._happens(READ_SHARE) else None
 
     def _happens(self, share: float) -> bool:
@@ -52,19 +57,19 @@ class Switcher:
 
         def turn(host: int, what: TurnStep) -> Operation:
             """The first host has an agent of release 0.4.0."""
-            kind = commands.ReportSwitch if host else commands.ReportTurn
+            kind = ReportSwitch if host else ReportTurn
             return kind(hosts[host], 1, name, 1, content, what.value)
 
         failure = [turn(0, TurnStep.RETURNING), turn(0, TurnStep.FAILED), turn(1, TurnStep.ASK)]
-        retry = commands.RetryRollout(name), turn(0, TurnStep.ASK), turn(0, TurnStep.DONE)
-        skip = commands.SkipHost(name, hosts[0]), commands.ReportRunning(hosts[0], 1, name, 1, True)
-        preheat = commands.Preheat(name, f"host={hosts[1]}", ttl_ms=LEASE_MS)
+        retry = RetryRollout(name), turn(0, TurnStep.ASK), turn(0, TurnStep.DONE)
+        skip = SkipHost(name, hosts[0]), ReportRunning(hosts[0], 1, name, 1, True)
+        preheat = Preheat(name, f"host={hosts[1]}", ttl_ms=LEASE_MS)
         done = turn(0, TurnStep.DONE)
         ends = [preheat], [done], [*failure, *skip], [*failure, *retry]
         return [
-            commands.Publish(name, content, 1, 100, PIECE_BYTES, replace=True),
-            commands.AddPlacement(name, on, at_once=1),
-            *(commands.RegisterAgent(one, one, on, lease_ms=LEASE_MS, run=1) for one in hosts),
+            Publish(name, content, 1, 100, PIECE_BYTES, replace=True),
+            AddPlacement(name, on, at_once=1),
+            *(RegisterAgent(one, one, on, lease_ms=LEASE_MS, run=1) for one in hosts),
             turn(0, TurnStep.ASK),
             turn(1, TurnStep.ASK),
             *self._random.choice((*ends, ends[-1])),
@@ -73,5 +78,5 @@ class Switcher:
 
     def told(self, operation: Operation, reply: dict[str, Any]) -> None:
         """``operation`` has this reply from the log."""
-        if isinstance(operation, commands.Publish) and operation.name == self._name:
+        if isinstance(operation, Publish) and operation.name == self._name:
             self._version = reply["ok"]["file"]["version"] if "ok" in reply else self._version

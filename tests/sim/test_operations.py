@@ -19,7 +19,8 @@ from tests.sim.operations import (
 from tests.sim.origins import OriginReader
 from tests.sim.pushes import Pusher
 from tests.sim.switches import LAST_DIGIT, Switcher
-from tracker_raft.protocol.commands import BY_NAME, Operation
+from tracker_raft.protocol.operation import Operation
+from tracker_raft.protocol.operation_list import BY_NAME
 from tracker_raft.versions import NEWEST, RAISE_VERSION
 
 CLIENT = "c0"

@@ -17,8 +17,10 @@ from tests.sim.steadiness import SETTLED_S
 from tests.sim.violations import Violation
 from tests.sim.watchers import SimWatcher
 from tests.sim.workload import SimClient
-from tracker_raft.protocol.commands import Level, Lookup, OpenSession
 from tracker_raft.protocol.entries import pack_operation
+from tracker_raft.protocol.files import Lookup
+from tracker_raft.protocol.operation import Level
+from tracker_raft.protocol.sessions import OpenSession
 from tracker_raft.protocol.wire import Message
 from tracker_raft.raft.snapshot import file
 

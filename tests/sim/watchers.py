@@ -8,7 +8,7 @@ from tests.sim.cluster import SimCluster
 from tracker_raft.errors import P2PError
 from tracker_raft.protocol import wire
 from tracker_raft.protocol.changes import Place
-from tracker_raft.protocol.commands import WatchChanges
+from tracker_raft.protocol.files import WatchChanges
 from tracker_raft.raft.proposals.pending import Reply, opened
 
 PATIENCE_S = 0.6

@@ -29,10 +29,13 @@ from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.transport.request_session import RequestSession
 from tracker_raft.errors import P2PError
 from tracker_raft.machine.operations import OUTSIDE_SESSIONS
-from tracker_raft.protocol import commands
+from tracker_raft.origins.protocol.operations import BindOrigin
 from tracker_raft.protocol.access import Actor
-from tracker_raft.protocol.commands import Level, Operation
+from tracker_raft.protocol.batches import PublishMany
 from tracker_raft.protocol.entries import pack_operation
+from tracker_raft.protocol.files import Publish
+from tracker_raft.protocol.operation import Level, Operation
+from tracker_raft.protocol.sessions import CloseSession, OpenSession
 from tracker_raft.raft.proposals.pending import Position, Reply, ReplyCallback, opened
 from tracker_raft.raft.replica import Replica
 
@@ -96,16 +99,16 @@ class SimClient:
         elif len(self._calls) >= self._at_once:
             pass
         elif self.session is None:
-            self._begin(commands.OpenSession())
+            self._begin(OpenSession())
         elif drawn < 0.26:
             self.closed.add(self.session.session)
-            self._begin(commands.CloseSession(self.session.session))
+            self._begin(CloseSession(self.session.session))
         elif drawn < 0.28:
             self._renew()
         else:
             self._step = next(self._steps)
             operation = self._draw_write(random)
-            if isinstance(operation, commands.Publish) and operation.replace:
+            if isinstance(operation, Publish) and operation.replace:
                 self._published += 1
             self._begin(operation)
         self.world.after(random.uniform(*PAUSE_S), None, self._next)
@@ -167,9 +170,9 @@ class SimClient:
         if "ok" in reply:
             self._check(operation, reply["ok"])
         match operation:
-            case commands.OpenSession() if self._may_use(call) and "ok" in reply:
+            case OpenSession() if self._may_use(call) and "ok" in reply:
                 self.session = RequestSession(reply["ok"]["session"], WINDOW)
-            case commands.CloseSession() if self.session is session:
+            case CloseSession() if self.session is session:
                 self.session = None
 
     def _may_use(self, opened: Call) -> bool:
@@ -179,15 +182,15 @@ class SimClient:
     def _check(self, operation: Operation, reply: dict[str, Any]) -> None:
         """No two steps publish the same, so what was there already was run before."""
         match operation:
-            case commands.Publish(replace=False) if not reply["created"]:
+            case Publish(replace=False) if not reply["created"]:
                 raise Violation(
                     Rule.RAN_TWICE, f"{operation.name} is published once, and was there"
                 )
-            case commands.BindOrigin() if not reply["created"]:
+            case BindOrigin() if not reply["created"]:
                 raise Violation(Rule.RAN_TWICE, f"{operation.name} is bound once, and was already")
-            case commands.PublishMany() if reply["unchanged"]:
+            case PublishMany() if reply["unchanged"]:
                 raise Violation(Rule.RAN_TWICE, f"{operation.names} are published once")
-            case commands.Publish(replace=True) if reply["file"]["version"] > self._published:
+            case Publish(replace=True) if reply["file"]["version"] > self._published:
                 raise Violation(
                     Rule.RAN_TWICE,
                     f"{operation.name} is at version {reply['file']['version']}, {self._published} "
@@ -317,7 +320,7 @@ class Call:
 
     def _packed(self) -> bytes:
         if self.session is None:
-            is_opened = self.actor is not None and isinstance(self.operation, commands.OpenSession)
+            is_opened = self.actor is not None and isinstance(self.operation, OpenSession)
             by = {"by": self.actor} if is_opened else {}
             return pack_operation(0, 0, 0, {**self.operation.to_wire(), **by})
         low = min(self.session.low(), self.seq)  # a late attempt may find it answered

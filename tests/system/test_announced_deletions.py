@@ -9,7 +9,7 @@ import pytest
 from waiting import LIMIT_S
 
 from peer import Peer
-from tracker_raft.cluster import Cluster
+from tracker_raft.cluster.local import Cluster
 
 pytestmark = pytest.mark.full
 

@@ -18,8 +18,9 @@ from tracker_raft import Cluster, Compacted, NotFound, TrackerClient, Unavailabl
 from tracker_raft.admin.backup.restore import read_backup, restore_cluster
 from tracker_raft.admin.backup.take import take_backup
 from tracker_raft.errors import LocalError
-from tracker_raft.machine import TrackerMachine
-from tracker_raft.protocol.commands import List, Publish, SnapshotPart, TakeSnapshot
+from tracker_raft.machine.tracker_machine import TrackerMachine
+from tracker_raft.protocol.files import List, Publish
+from tracker_raft.protocol.trackers import SnapshotPart, TakeSnapshot
 
 pytestmark = [pytest.mark.full, pytest.mark.usefixtures("own_machine")]
 

@@ -19,7 +19,7 @@ from waiting import LIMIT_S, wait_until
 
 from tracker_raft import Forbidden, TrackerClient
 from tracker_raft.cli.group import main
-from tracker_raft.cluster import Cluster
+from tracker_raft.cluster.local import Cluster
 
 pytestmark = pytest.mark.usefixtures("own_machine")
 

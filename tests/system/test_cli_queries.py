@@ -15,8 +15,8 @@ from ports import free_port
 
 from peer import Peer
 from peer.cli.group import main
-from tracker_raft.client import TrackerClient
-from tracker_raft.cluster import Cluster
+from tracker_raft.client.tracker_client import TrackerClient
+from tracker_raft.cluster.local import Cluster
 from tracker_raft.identity import own_clusters
 
 pytestmark = pytest.mark.full

@@ -16,7 +16,7 @@ from peer import Peer
 from peer.cli import group
 from peer.transfer.download.name_watch import check_followed
 from tracker_raft import TrackerClient
-from tracker_raft.cluster import Cluster
+from tracker_raft.cluster.local import Cluster
 from tracker_raft.errors import BadRequest, Conflict
 
 pytestmark = [pytest.mark.full, pytest.mark.usefixtures("own_machine")]

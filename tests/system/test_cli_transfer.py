@@ -20,7 +20,7 @@ from waiting import wait_until
 
 from peer import Peer
 from peer.files.destination import part_path
-from tracker_raft.cluster import Cluster
+from tracker_raft.cluster.local import Cluster
 
 pytestmark = [pytest.mark.full, pytest.mark.usefixtures("own_machine")]
 

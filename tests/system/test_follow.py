@@ -13,7 +13,7 @@ from follow_driver import following, told
 from peer import Peer
 from peer.files.destination import part_path
 from tracker_raft import TrackerClient
-from tracker_raft.cluster import Cluster
+from tracker_raft.cluster.local import Cluster
 
 pytestmark = [pytest.mark.full, pytest.mark.usefixtures("own_machine")]
 

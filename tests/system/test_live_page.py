@@ -18,8 +18,8 @@ from https_tracker import NAME, own_certificate, secure_tracker, spki_of
 from waiting import wait_until
 
 from peer import share
-from tracker_raft.client import TrackerClient
-from tracker_raft.cluster import Cluster
+from tracker_raft.client.tracker_client import TrackerClient
+from tracker_raft.cluster.local import Cluster
 from tracker_raft.fleet.protocol.agents import AgentReport, FetchState
 from tracker_raft.fleet.protocol.turns import TurnStep
 from tracker_raft.origins.protocol.mirror_use import ReportMirror

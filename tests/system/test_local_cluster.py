@@ -17,8 +17,8 @@ import pytest
 from processes import processes_naming
 from waiting import bytes_at, wait_until
 
-from tracker_raft.cluster import Cluster
 from tracker_raft.cluster import ports as cluster_ports
+from tracker_raft.cluster.local import Cluster
 from tracker_raft.cluster.process import Processes
 from tracker_raft.cluster.state import NodePlace
 from tracker_raft.config import Address
@@ -140,7 +140,7 @@ def test_a_node_runs_until_its_last_thread_has_ended(tmp_path: Path) -> None:
 
 FORK = """
 import os, sys
-from tracker_raft.cluster import Cluster
+from tracker_raft import Cluster
 with Cluster.up(1) as cluster:
     if not (child := os.fork()):
         sys.exit()  # leaves the block, and does all that is done at the end of a program
@@ -173,7 +173,7 @@ def test_a_fork_that_leaves_the_block_stops_nothing() -> None:
 
 PARENT = """
 import signal, sys
-from tracker_raft.cluster import Cluster
+from tracker_raft import Cluster
 cluster = Cluster.up(3, data_dir=sys.argv[1])
 cluster.pause("n2")
 print("up", flush=True)

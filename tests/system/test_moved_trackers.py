@@ -9,8 +9,8 @@ from waiting import LIMIT_S, bytes_at, wait_until
 import tracker_raft
 from peer import Peer
 from tracker_raft.cli.selection import cluster_meant
-from tracker_raft.client import TrackerClient
-from tracker_raft.cluster import Cluster
+from tracker_raft.client.tracker_client import TrackerClient
+from tracker_raft.cluster.local import Cluster
 from tracker_raft.errors import Unavailable
 from tracker_raft.settings import Settings, joined_identity
 from tracker_raft.testing import placeholder

@@ -19,7 +19,7 @@ from waiting import LIMIT_S, wait_until
 
 import peer
 from tracker_raft import TrackerClient
-from tracker_raft.cluster import Cluster
+from tracker_raft.cluster.local import Cluster
 from tracker_raft.support.net.local_users import LocalUsers
 
 AS_ANOTHER = """\

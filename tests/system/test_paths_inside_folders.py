@@ -13,8 +13,8 @@ from waiting import LIMIT_S
 from peer import NoSource, Peer
 from peer.cli.group import main
 from peer.fetching import folder_search
-from tracker_raft.client import TrackerClient
-from tracker_raft.cluster import Cluster
+from tracker_raft.client.tracker_client import TrackerClient
+from tracker_raft.cluster.local import Cluster
 from tracker_raft.errors import NotFound
 from tracker_raft.testing import placeholder
 

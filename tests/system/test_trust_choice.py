@@ -4,11 +4,12 @@ import pytest
 
 from tracker_raft import TrackerClient
 from tracker_raft.client.trust.joining import ensure_joined
-from tracker_raft.cluster import Cluster, identities
+from tracker_raft.cluster import identities
+from tracker_raft.cluster.local import Cluster
 from tracker_raft.errors import BadRequest, Forbidden
 from tracker_raft.identity.join_line import JoinLine
 from tracker_raft.identity.signer_trust import SignerTrust
-from tracker_raft.protocol import commands
+from tracker_raft.protocol.files import Publish
 from tracker_raft.protocol.signatures import Signature
 
 
@@ -35,7 +36,7 @@ def test_the_choice_is_passed_on_kept_and_changed(tmp_path):
 @pytest.mark.full
 def test_trackers_take_a_signature_only_from_its_key():
     signature = Signature(1, bytes(16), bytes(32), 1, bytes(64)).packed()
-    wanted = commands.Publish("a", bytes(32), 10, 100, 524288, signature=signature)
+    wanted = Publish("a", bytes(32), 10, 100, 524288, signature=signature)
     with (
         Cluster.up(1) as cluster,
         TrackerClient(cluster.endpoints) as client,

@@ -10,8 +10,8 @@ from waiting import LIMIT_S
 
 from peer import Peer
 from tracker_raft import TrackerClient
-from tracker_raft.cluster import Cluster
-from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.cluster.local import Cluster
+from tracker_raft.protocol.records import FileRecord
 
 pytestmark = [pytest.mark.full, pytest.mark.usefixtures("own_machine")]
 

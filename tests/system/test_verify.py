@@ -17,7 +17,7 @@ from tracker_raft import Cluster, TrackerClient
 from tracker_raft.cli.verify import verify_command
 from tracker_raft.cluster.state import Layout, NodePlace
 from tracker_raft.config import Address
-from tracker_raft.machine import TrackerMachine
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.raft.log.directory import Directory
 from tracker_raft.raft.log.journal import SegmentJournal
 from tracker_raft.raft.log.segments import Identity

@@ -18,10 +18,11 @@ from tracker_raft.cli.selection import (
     trackers_option,
 )
 from tracker_raft.cli.value_types import Duration, time_option
-from tracker_raft.client import KeyState, OpenJoinLine, TrackerClient
 from tracker_raft.client.calls.access import JOIN_LINE_S
 from tracker_raft.client.calls.authorities import ROTATE_S
 from tracker_raft.client.calls.users import invited_by, joined_like, keys_of
+from tracker_raft.client.results import KeyState, OpenJoinLine
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.client.trust.joining import Joined
 from tracker_raft.client.trust.this_user import join_as_user
 from tracker_raft.config import ID_RULE, NODE_ID, Address, MachineLimits

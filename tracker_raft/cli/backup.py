@@ -23,7 +23,7 @@ from tracker_raft.cli.selection import (
 from tracker_raft.cli.target import new_cluster_option
 from tracker_raft.cli.trackers_here import advice, trackers_here
 from tracker_raft.cli.value_types import time_option
-from tracker_raft.client import TrackerClient
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.errors import BadRequest, LocalError, Unsupported
 from tracker_raft.support.output.printing import echo, echo_lines
 from tracker_raft.support.output.units import duration

@@ -8,10 +8,11 @@ from typing import Final
 
 import click
 
-from tracker_raft.client import TrackerClient
 from tracker_raft.client.references import colon_hint, reference_meant
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.errors import P2PError
-from tracker_raft.protocol.commands import Level, split_reference
+from tracker_raft.protocol.fields import split_reference
+from tracker_raft.protocol.operation import Level
 from tracker_raft.settings import Settings
 from tracker_raft.support.output.printing import echo
 

@@ -31,9 +31,10 @@ from tracker_raft.errors import (
     P2PError,
     Removed,
 )
-from tracker_raft.protocol.commands import NAME_BYTES_MAX, check_text
+from tracker_raft.protocol.fields import NAME_BYTES_MAX
 from tracker_raft.protocol.plain_words import reworded
 from tracker_raft.protocol.revocation import is_revocation
+from tracker_raft.support.checks import check_text
 from tracker_raft.support.output.escape import shown
 from tracker_raft.support.output.printing import (
     echo,

@@ -27,7 +27,7 @@ from tracker_raft.cli.selection import (
 )
 from tracker_raft.cli.status import reports_of
 from tracker_raft.cli.trackers_here import advice, trackers_here
-from tracker_raft.client import TrackerClient
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.cluster.status import leader_of
 from tracker_raft.errors import Forbidden, LocalError, P2PError
 from tracker_raft.fleet.doctor.missing_copies import check_copies

@@ -1,6 +1,6 @@
 """All cluster commands, by task and module. :mod:`peer.cli.group` adds those of the peer.
 
-Each command calls :class:`tracker_raft.cluster.Cluster` or :class:`tracker_raft.TrackerClient`.
+Each command calls :class:`tracker_raft.Cluster` or :class:`tracker_raft.TrackerClient`.
 """
 
 from __future__ import annotations

@@ -6,8 +6,8 @@ import click
 
 from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.cli.value_types import time_option
-from tracker_raft.client import TrackerClient
 from tracker_raft.client.calls.introduction import INTRODUCTION_S
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.protocol.access import IdentityMode
 from tracker_raft.settings import NO_IDENTITY
 from tracker_raft.support.output.printing import echo

@@ -6,7 +6,7 @@ import click
 
 from tracker_raft.cli.common import emit_json, json_option, node_id
 from tracker_raft.cli.selection import cluster_meant, trackers_option
-from tracker_raft.client import TrackerClient
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.errors import BadRequest
 from tracker_raft.support.output.printing import echo
 

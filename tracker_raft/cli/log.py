@@ -10,11 +10,11 @@ import click
 from tracker_raft.admin.backup.take import take_snapshot
 from tracker_raft.cli.common import emit_json, node_id
 from tracker_raft.cli.selection import cluster_meant, trackers_option
-from tracker_raft.client import TrackerClient
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.cluster.status import ask_trackers
 from tracker_raft.config import Address
 from tracker_raft.errors import NoTracker
-from tracker_raft.protocol import commands
+from tracker_raft.protocol.trackers import ReadLog
 from tracker_raft.support.output.printing import echo
 
 HEX_SHOWN = 12
@@ -50,7 +50,7 @@ PEERS_SHOWN = 3
 @click.option("--json", "as_json", is_flag=True, help="Print one JSON object per operation.")
 def log_command(lines: int, trackers: str | None, as_json: bool) -> None:
     with TrackerClient(settings=cluster_meant(trackers)) as client:
-        entries = client.call(commands.ReadLog(lines)).body.get("entries", ())
+        entries = client.call(ReadLog(lines)).body.get("entries", ())
     for row in list(_rows(entries))[-lines:]:
         if as_json:
             emit_json(row)

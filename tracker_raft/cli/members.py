@@ -10,8 +10,8 @@ from tracker_raft.cli.common import emit_json, json_option, node_id
 from tracker_raft.cli.selection import cluster_meant, data_dir_meant, elsewhere, trackers_option
 from tracker_raft.cli.target import attach
 from tracker_raft.cli.value_types import time_option
-from tracker_raft.client import TrackerClient
-from tracker_raft.cluster import Cluster
+from tracker_raft.client.tracker_client import TrackerClient
+from tracker_raft.cluster.local import Cluster
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest, NotFound
 from tracker_raft.support.output.printing import echo

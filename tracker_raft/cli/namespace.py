@@ -13,11 +13,12 @@ from tracker_raft.cli import publishers
 from tracker_raft.cli.common import APP, emit_json, json_option
 from tracker_raft.cli.publishers import signed_by_option
 from tracker_raft.cli.selection import cluster_meant, trackers_option
-from tracker_raft.client import RequestedRole, TrackerClient
+from tracker_raft.client.results import RequestedRole
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.client.trust.listing import is_key
 from tracker_raft.errors import BadRequest, P2PError
 from tracker_raft.origins.shared_layers import close_mirror
-from tracker_raft.protocol.commands import NamespaceRole
+from tracker_raft.protocol.namespaces import NamespaceRole
 from tracker_raft.protocol.operation import ID_CHARS
 from tracker_raft.support.output.hints import quoted_command
 from tracker_raft.support.output.printing import echo, print_table, with_typed_options

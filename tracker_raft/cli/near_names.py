@@ -9,9 +9,9 @@ from itertools import islice, takewhile
 from operator import eq
 from typing import Final
 
-from tracker_raft.client import TrackerClient
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.errors import P2PError
-from tracker_raft.protocol.commands import Level
+from tracker_raft.protocol.operation import Level
 from tracker_raft.settings import Settings
 
 SHOWN_MAX: Final = 3

@@ -16,7 +16,7 @@ from tracker_raft.cli.selection import (
     is_of_one_tracker,
     trackers_option,
 )
-from tracker_raft.client import TrackerClient
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.cluster.status import NodeReport, ask_trackers
 from tracker_raft.config import Address, is_loopback
 from tracker_raft.errors import Forbidden, Unavailable

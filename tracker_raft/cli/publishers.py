@@ -9,12 +9,13 @@ import click
 
 from tracker_raft.cli.common import APP
 from tracker_raft.cli.selection import cluster_meant, trackers_option
-from tracker_raft.client import TrackerClient
 from tracker_raft.client.features import if_supported, is_too_old
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.client.trust.listing import is_key
 from tracker_raft.errors import BadRequest, NotFound
-from tracker_raft.protocol.commands import NamespaceRole, PublisherList
+from tracker_raft.protocol.namespaces import NamespaceRole
 from tracker_raft.protocol.operation import ID_CHARS
+from tracker_raft.protocol.publishers import PublisherList
 from tracker_raft.support.output.printing import echo
 
 signed_by_option = click.option(

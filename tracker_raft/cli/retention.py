@@ -10,8 +10,8 @@ import click
 from tracker_raft.cli.common import emit_json, json_option
 from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.cli.value_types import Duration
-from tracker_raft.client import TrackerClient
-from tracker_raft.protocol.commands import UNSEEDED_MAX_MS, VERSIONS_KEPT_MAX
+from tracker_raft.client.tracker_client import TrackerClient
+from tracker_raft.protocol.retention import UNSEEDED_MAX_MS, VERSIONS_KEPT_MAX
 from tracker_raft.support.output.printing import echo
 
 AFTER = Duration(1, UNSEEDED_MAX_MS // 1000, or_zero=True)

@@ -22,8 +22,8 @@ from tracker_raft.cli.selection import (
 )
 from tracker_raft.cli.target import attach
 from tracker_raft.cli.trackers_here import advice, trackers_here
-from tracker_raft.client import TrackerClient
 from tracker_raft.client.calls.authorities import authority_state
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.cluster import status as cluster_status
 from tracker_raft.cluster.status import NodeReport, leader_of

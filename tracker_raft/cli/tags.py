@@ -9,10 +9,11 @@ import click
 from tracker_raft.cli.common import check_no_path, emit_json, json_option
 from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.cli.value_types import VersionNumber
-from tracker_raft.client import TrackerClient
 from tracker_raft.client.references import colon_hint
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.errors import BadRequest, P2PError
-from tracker_raft.protocol.commands import Untag, check_tag, split_reference
+from tracker_raft.protocol.fields import check_tag, split_reference
+from tracker_raft.protocol.retention import Untag
 from tracker_raft.support.output.hints import command_line, quoted_command
 from tracker_raft.support.output.printing import echo
 from tracker_raft.support.system.streams import as_text

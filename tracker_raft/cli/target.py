@@ -11,7 +11,7 @@ import click
 from tracker_raft.cli.common import APP, given_path
 from tracker_raft.cli.selection import cure, is_of_one_tracker, last_cluster, why_no_cluster
 from tracker_raft.cli.trackers_here import advice, trackers_here
-from tracker_raft.cluster import Cluster
+from tracker_raft.cluster.local import Cluster
 from tracker_raft.cluster.state import Layout
 from tracker_raft.errors import BadRequest, LocalError, NotFound
 from tracker_raft.support.system.user_dirs import user_data

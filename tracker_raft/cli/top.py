@@ -14,7 +14,7 @@ from tracker_raft.admin.monitoring.words import counted
 from tracker_raft.cli.common import emit_json, json_option
 from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.cli.top_columns import NAME_CHARS_MIN, Stats, named_table
-from tracker_raft.client import TrackerClient
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.errors import Unavailable
 from tracker_raft.fleet.cli.top import fleet_lines
 from tracker_raft.support.output.escape import shown

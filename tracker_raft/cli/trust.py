@@ -9,7 +9,7 @@ import click
 
 from tracker_raft.cli.common import APP
 from tracker_raft.cli.selection import cluster_meant, trackers_option
-from tracker_raft.client import TrackerClient
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.client.trust.decision import KEY_CHARS_MIN, admitting
 from tracker_raft.client.trust.known_signers import KnownSigners
 from tracker_raft.client.trust.listing import is_key
@@ -19,7 +19,8 @@ from tracker_raft.errors import BadRequest, LocalError, NotFound
 from tracker_raft.identity.credentials import Credentials
 from tracker_raft.identity.principal import AccessRole
 from tracker_raft.identity.signer_trust import SignerTrust
-from tracker_raft.protocol.commands import brief, check_namespace
+from tracker_raft.protocol.namespaces import check_namespace
+from tracker_raft.support.checks import brief
 from tracker_raft.support.output.printing import echo
 from tracker_raft.support.system.user_dirs import NO_HOME, user_state
 

@@ -16,9 +16,10 @@ from tracker_raft.cli.selection import default_data_dir, remember_cluster
 from tracker_raft.cli.status import live_page, print_nodes
 from tracker_raft.cli.trust_option import trust_option
 from tracker_raft.cli.value_types import Duration
-from tracker_raft.cluster import Cluster, listening
+from tracker_raft.cluster import listening
 from tracker_raft.cluster import status as cluster_status
 from tracker_raft.cluster.launch import LOG_LINES_SHOWN, POLL_S
+from tracker_raft.cluster.local import Cluster
 from tracker_raft.cluster.process import log_tail
 from tracker_raft.cluster.state import Layout
 from tracker_raft.cluster.status import NodeReport

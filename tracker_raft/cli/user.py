@@ -10,9 +10,10 @@ import click
 from tracker_raft.cli.access import certs, revoke
 from tracker_raft.cli.common import emit_json, json_option
 from tracker_raft.cli.selection import cluster_meant, trackers_option
-from tracker_raft.client import Quota, QuotaUse, TrackerClient, UserState
 from tracker_raft.client.calls.arguments import OMITTED
 from tracker_raft.client.calls.users import keys_of
+from tracker_raft.client.results import Quota, QuotaUse, UserState
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.operation import ID_CHARS
 from tracker_raft.protocol.quotas import AS_ALL, UNLIMITED

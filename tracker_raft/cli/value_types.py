@@ -8,7 +8,7 @@ from typing import Any, Final, TypeVar
 import click
 
 from tracker_raft.errors import BadRequest
-from tracker_raft.protocol.commands import VERSION_MAX
+from tracker_raft.protocol.fields import VERSION_MAX
 from tracker_raft.support import values
 from tracker_raft.support.output.units import duration
 

@@ -10,7 +10,8 @@ import click
 from tracker_raft.cli.common import emit_json, prefix_argument
 from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.cli.value_types import time_option
-from tracker_raft.client import TrackerClient, Watch
+from tracker_raft.client.calls.watch import Watch
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.errors import BadRequest, Unavailable
 from tracker_raft.protocol.changes import (
     PUBLISHED,
@@ -22,7 +23,7 @@ from tracker_raft.protocol.changes import (
     Change,
     Place,
 )
-from tracker_raft.protocol.commands import INTEGER_MAX
+from tracker_raft.support.checks import INTEGER_MAX
 from tracker_raft.support.output.hints import command_line
 from tracker_raft.support.output.printing import echo
 from tracker_raft.support.system.stopping import stopped_by_signals

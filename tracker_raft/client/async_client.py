@@ -1,4 +1,4 @@
-"""The calls of :class:`~tracker_raft.client.TrackerClient` that applications use, for asyncio."""
+"""The calls of :class:`~tracker_raft.TrackerClient` that applications use, for asyncio."""
 
 from __future__ import annotations
 

@@ -26,9 +26,12 @@ from types import GenericAlias, NoneType, UnionType
 from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypeVar, cast, get_args, get_type_hints
 
 from tracker_raft.errors import BadRequest, OutcomeUnknown
-from tracker_raft.protocol import commands
 from tracker_raft.protocol import operation as operations
-from tracker_raft.protocol.commands import INTEGER_MAX, FileRecord, Operation, check_bool, check_int
+from tracker_raft.protocol.fields import check_bool, check_int
+from tracker_raft.protocol.files import WatchChanges
+from tracker_raft.protocol.operation import Operation
+from tracker_raft.protocol.records import FileRecord
+from tracker_raft.support.checks import INTEGER_MAX
 from tracker_raft.support.structs import dataclass
 
 if TYPE_CHECKING:
@@ -111,7 +114,7 @@ def _undecodable(
     operation: Operation, reply: Reply, error: Exception
 ) -> BadRequest | OutcomeUnknown:
     is_read = operations.kind_of(operation) is operations.Kind.READ
-    cls = BadRequest if is_read or isinstance(operation, commands.WatchChanges) else OutcomeUnknown
+    cls = BadRequest if is_read or isinstance(operation, WatchChanges) else OutcomeUnknown
     return cls(
         f"the reply of {reply.endpoint} to {operation.op} cannot be decoded by this version: "
         f"{error!r}"

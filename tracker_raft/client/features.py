@@ -15,7 +15,8 @@ from typing import TYPE_CHECKING, Final, Protocol
 
 from tracker_raft.client.transport.call import ProtocolRefused
 from tracker_raft.errors import UnknownOperation, Unsupported
-from tracker_raft.protocol import commands
+from tracker_raft.protocol.batches import NextVersions
+from tracker_raft.protocol.operation import Operation
 from tracker_raft.support.structs import dataclass
 
 if TYPE_CHECKING:
@@ -30,14 +31,14 @@ _TOO_OLD: Final = UnknownOperation, Unsupported
 class Feature:
     """Something that only newer trackers can do."""
 
-    question: Callable[[], commands.Operation]
+    question: Callable[[], Operation]
     """Makes a cheap read that shows the feature."""
     key: str = ""
     """The key that the reply must have, if any."""
 
 
-META_FEATURE: Final = Feature(lambda: commands.NextVersions(()), "meta")
-CONDITIONS_FEATURE: Final = Feature(lambda: commands.NextVersions(()), "conditions")
+META_FEATURE: Final = Feature(lambda: NextVersions(()), "meta")
+CONDITIONS_FEATURE: Final = Feature(lambda: NextVersions(()), "conditions")
 
 
 class _Client(Protocol):

@@ -9,7 +9,7 @@ from typing import Any
 
 from tracker_raft.client.decoding import sent_as
 from tracker_raft.errors import BadRequest
-from tracker_raft.protocol.commands import FileRecord, PeerRecord
+from tracker_raft.protocol.records import FileRecord, PeerRecord
 from tracker_raft.support.as_json import AsJson
 from tracker_raft.support.structs import dataclass
 

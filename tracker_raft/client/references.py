@@ -15,8 +15,9 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Protocol, TypeAlias
 
 from tracker_raft.errors import BadArgument, BadRequest, NotFound
-from tracker_raft.protocol.commands import FileRecord, split_reference
+from tracker_raft.protocol.fields import split_reference
 from tracker_raft.protocol.files import other_files
+from tracker_raft.protocol.records import FileRecord
 
 if TYPE_CHECKING:
     from tracker_raft.client.transport.deadline import Deadline

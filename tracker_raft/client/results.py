@@ -5,13 +5,11 @@ from __future__ import annotations
 from dataclasses import field
 
 from tracker_raft.client.decoding import check_bytes, sent_as
-from tracker_raft.protocol.commands import (
-    AccessRole,
-    FileRecord,
-    NamespaceRole,
-    RequestState,
-    check_key,
-)
+from tracker_raft.protocol.access import check_key
+from tracker_raft.protocol.namespaces import NamespaceRole
+from tracker_raft.protocol.records import FileRecord
+from tracker_raft.protocol.role_requests import RequestState
+from tracker_raft.protocol.roles import AccessRole
 from tracker_raft.support.as_json import AsJson
 from tracker_raft.support.structs import dataclass
 

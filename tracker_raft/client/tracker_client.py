@@ -10,7 +10,7 @@ Any number of threads may share one client, which uses blocking sockets. Asynchr
 :class:`~tracker_raft.AsyncTrackerClient`.
 
 Content ids are accepted as 32 bytes or 64 hexadecimal digits, and returned as
-:class:`~tracker_raft.protocol.commands.ContentId`.
+:class:`~tracker_raft.protocol.fields.ContentId`.
 
 Every method takes ``deadline_s``, the time for the whole call with all its retries (None: the
 configured one). Besides the errors in its own description it may raise:
@@ -63,10 +63,13 @@ from tracker_raft.config import Address, ClientConfig
 from tracker_raft.errors import BadArgument, BadRequest, NotFound
 from tracker_raft.identity.credentials import Credentials
 from tracker_raft.identity.tickets import Tickets
-from tracker_raft.protocol import commands
 from tracker_raft.protocol.changes import place_of
-from tracker_raft.protocol.commands import FileRecord, Level, Operation, content_bytes
+from tracker_raft.protocol.fields import content_bytes
+from tracker_raft.protocol.files import List, Lookup
 from tracker_raft.protocol.name_patterns import NamePattern
+from tracker_raft.protocol.operation import Level, Operation
+from tracker_raft.protocol.records import FileRecord
+from tracker_raft.protocol.trackers import ReadStats, Status
 from tracker_raft.settings import NO_IDENTITY, Settings, addresses_among, trackers_meant
 from tracker_raft.support.arguments import (
     Duration,
@@ -384,7 +387,7 @@ class TrackerClient(SwarmCalls, OtherCalls):
 
         Raises :class:`NotFound` if there is none.
         """
-        operation = commands.Lookup(content=content_bytes(content))
+        operation = Lookup(content=content_bytes(content))
         reply = self.call(operation, level=level, deadline_s=deadline_s)
         return _newest_first(read_key(operation, reply, "files", Files))
 
@@ -420,7 +423,7 @@ class TrackerClient(SwarmCalls, OtherCalls):
             >>> page = client.list("models/", limit=10)
         """
         check_prefix(prefix)
-        operation = commands.List(prefix, after, limit)
+        operation = List(prefix, after, limit)
         reply = self.call(operation, level=level, deadline_s=deadline_s)
         return read_reply(operation, reply, Page, index=reply.index)
 
@@ -460,7 +463,7 @@ class TrackerClient(SwarmCalls, OtherCalls):
         """
         check_prefix(prefix)
         call = partial(self.call, level=level, deadline_s=deadline_s)
-        make = partial(commands.List, prefix, limit=FILES_PAGE, match=match or "")
+        make = partial(List, prefix, limit=FILES_PAGE, match=match or "")
         pattern = NamePattern(make().match) if match else None  # the operation checks the text
         for _, page in pages(call, make, "files", FileRecord, lambda one: (one.name,), name_cursor):
             # Any page may come from an older tracker, which ignores the pattern.
@@ -580,7 +583,7 @@ class TrackerClient(SwarmCalls, OtherCalls):
         Example:
             >>> leader = client.status()["leader"]
         """
-        operation = commands.Status()
+        operation = Status()
         if tracker is None:
             reply = self.call(operation, deadline_s=deadline_s)
         else:
@@ -593,7 +596,7 @@ class TrackerClient(SwarmCalls, OtherCalls):
         """Return statistics on all trackers, the busiest files and who lacks them, as one tracker
         sees them. ``docs/internals/stats.md`` lists the fields. Raises
         :class:`~tracker_raft.errors.UnknownOperation` if that tracker is older than 0.2.0."""
-        operation = commands.ReadStats()
+        operation = ReadStats()
         reply = self.call(operation, deadline_s=deadline_s)
         return read_key(operation, reply, "json", lambda text: dict(json.loads(text)))
 

@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Final
 
 from tracker_raft.client.tracker_client import TrackerClient
-from tracker_raft.protocol import commands
+from tracker_raft.protocol.operation import Level
 
 CONTENTS_MAX: Final = 2_000
 """The most contents to pass to :func:`unserved`, which sends one request for each."""
@@ -19,7 +19,7 @@ def unserved(
     contents: Iterable[bytes],
     *,
     besides: str = "",
-    level: commands.Level = commands.Level.SESSION,
+    level: Level = Level.SESSION,
     deadline_s: float | None = None,
 ) -> set[bytes]:
     """Return the ``contents`` that no peer has whole, not counting the peer ``besides``.
@@ -33,7 +33,7 @@ def without_seeder(
     contents: Iterable[bytes],
     *,
     besides: str = "",
-    level: commands.Level = commands.Level.SESSION,
+    level: Level = Level.SESSION,
     deadline_s: float | None = None,
 ) -> dict[bytes, bool]:
     """Return the contents of :func:`unserved`, each with whether a peer has a part of it."""

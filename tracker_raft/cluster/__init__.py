@@ -28,12 +28,3 @@ Four helpers stand beside them:
 * :mod:`.raft_names` finds the name by which trackers could reach each other.
 * :mod:`.temporary` makes a temporary directory that a forked child does not remove.
 """
-
-from typing import TYPE_CHECKING
-
-from tracker_raft.support import exports
-
-if TYPE_CHECKING:
-    from tracker_raft.cluster.local import Cluster as Cluster
-else:
-    __getattr__, __dir__, __all__ = exports.attach(__name__, {"local": "Cluster"})

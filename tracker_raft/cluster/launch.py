@@ -21,7 +21,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
-from tracker_raft.client import TrackerClient
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.cluster import identities, listening, ports, status
 from tracker_raft.cluster.process import NEUTRAL, Processes, log_tail
 from tracker_raft.cluster.state import (
@@ -278,7 +278,7 @@ def bring_up(
 ) -> NodeGroup:
     """Start the cluster in ``directory``, or a new one there; returns when it serves.
 
-    :meth:`tracker_raft.cluster.Cluster.up` describes guarantees and errors.
+    :meth:`tracker_raft.Cluster.up` describes guarantees and errors.
     """
     with suppress(OSError):  # the next use of the directory raises the error
         if Layout.load(directory) is None:

@@ -15,7 +15,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Any
 
-from tracker_raft.client import TrackerClient
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.client.transport.dial import ConnectionLost
 from tracker_raft.cluster.state import NodePlace
 from tracker_raft.config import Address, ClientConfig

@@ -31,29 +31,3 @@ Modules, in reading order
 
 :mod:`.wide_dict` is a dict for millions of keys that never pauses long to resize.
 """
-
-from typing import TYPE_CHECKING
-
-from tracker_raft.support import exports
-
-if TYPE_CHECKING:
-    from tracker_raft.machine.applied import Applied as Applied
-    from tracker_raft.machine.applied import Outcome as Outcome
-    from tracker_raft.machine.names.record import bound as bound
-    from tracker_raft.machine.operations import LOG_OPERATIONS as LOG_OPERATIONS
-    from tracker_raft.machine.operations import ROW_OPERATIONS as ROW_OPERATIONS
-    from tracker_raft.machine.snapshot.cursor import SnapshotCursor as SnapshotCursor
-    from tracker_raft.machine.snapshot.loader import SnapshotLoader as SnapshotLoader
-    from tracker_raft.machine.tracker_machine import TrackerMachine as TrackerMachine
-else:
-    __getattr__, __dir__, __all__ = exports.attach(
-        __name__,
-        {
-            "applied": "Applied Outcome",
-            "names.record": "bound",
-            "operations": "LOG_OPERATIONS ROW_OPERATIONS",
-            "snapshot.cursor": "SnapshotCursor",
-            "snapshot.loader": "SnapshotLoader",
-            "tracker_machine": "TrackerMachine",
-        },
-    )

@@ -15,8 +15,9 @@ import msgpack
 from tracker_raft.errors import P2PError
 from tracker_raft.machine.names.record import NewName
 from tracker_raft.machine.operations import Decoder
-from tracker_raft.protocol.commands import Operation, Publish
 from tracker_raft.protocol.entries import Body
+from tracker_raft.protocol.files import Publish
+from tracker_raft.protocol.operation import Operation
 from tracker_raft.versions import NEWEST, Features
 
 Reply = bytes | tuple[str, str]

@@ -12,7 +12,6 @@ from typing import Any, Final
 from tracker_raft.errors import BadRequest
 from tracker_raft.machine.legacy import decoding
 from tracker_raft.machine.other_parts import LaterFields
-from tracker_raft.protocol.commands import OpenSession, Operation, Publish
 from tracker_raft.protocol.entries import (
     ROW,
     SIGNED_ROW,
@@ -21,7 +20,10 @@ from tracker_raft.protocol.entries import (
     LoggedOperation,
     operation_name,
 )
+from tracker_raft.protocol.files import Publish
+from tracker_raft.protocol.operation import Operation
 from tracker_raft.protocol.operation_list import DECLARED, RENEW_MANY, WRITES
+from tracker_raft.protocol.sessions import OpenSession
 from tracker_raft.versions import (
     NEWEST,
     RAISE_VERSION,

@@ -65,8 +65,9 @@ from tracker_raft.machine.snapshot import row_checks
 from tracker_raft.machine.snapshot.digest import Digest, Item
 from tracker_raft.machine.snapshot.table import Row, Table
 from tracker_raft.protocol.access import Actor, check_actor
-from tracker_raft.protocol.commands import INTEGER_MAX, OpenSession
 from tracker_raft.protocol.entries import Body, LoggedOperation
+from tracker_raft.protocol.sessions import OpenSession
+from tracker_raft.support.checks import INTEGER_MAX
 from tracker_raft.support.structs import dataclass
 from tracker_raft.versions import Features
 

@@ -22,8 +22,8 @@ from tracker_raft.machine.snapshot import row_checks
 from tracker_raft.machine.snapshot.digest import Digest
 from tracker_raft.machine.snapshot.table import Row, Table
 from tracker_raft.protocol.access import IdentityMode
-from tracker_raft.protocol.commands import SetRetention
 from tracker_raft.protocol.founding import Founding
+from tracker_raft.protocol.retention import SetRetention
 
 KEYS: Final = ("versions_kept", "unsourced_after_ms", "remove_unsourced_after_ms")
 IDENTITY: Final = "identity"

@@ -40,9 +40,9 @@ from tracker_raft.machine.swarm.unseeded import UnseededContents
 from tracker_raft.machine.upgrades import Migration, begin_sweep
 from tracker_raft.origins.machine import handlers as origins
 from tracker_raft.origins.machine.table import OriginTable
-from tracker_raft.protocol.commands import CloseSession, OpenSession
 from tracker_raft.protocol.operation_list import DECLARED, RENEW_MANY
 from tracker_raft.protocol.records import FileRecord
+from tracker_raft.protocol.sessions import CloseSession, OpenSession
 from tracker_raft.versions import Features
 
 HANDLER_MODULES: Final = names, swarm, access, cluster, placements, pushes, origins

@@ -51,21 +51,18 @@ from tracker_raft.machine.swarm.swarm_table import SwarmCapacity
 from tracker_raft.machine.tables import DECODER, LETS_FLEET_REST, Tables
 from tracker_raft.machine.upgrades import raise_version
 from tracker_raft.protocol.access import Actor
-from tracker_raft.protocol.commands import (
-    INTEGER_MAX,
-    FileRecord,
-    Join,
-    OpenSession,
-    Operation,
-    Publish,
-    check_int,
-)
 from tracker_raft.protocol.costs import NAMES_MAX, SMALL
 from tracker_raft.protocol.entries import LoggedOperation, unpack_entry
+from tracker_raft.protocol.fields import check_int
+from tracker_raft.protocol.files import Publish
 from tracker_raft.protocol.founding import Founding
-from tracker_raft.protocol.operation import Kind, names_written
+from tracker_raft.protocol.operation import Kind, Operation, names_written
 from tracker_raft.protocol.operation_list import COSTS, RENEW_MANY
 from tracker_raft.protocol.quotas import UNLIMITED
+from tracker_raft.protocol.records import FileRecord
+from tracker_raft.protocol.sessions import OpenSession
+from tracker_raft.protocol.swarm import Join
+from tracker_raft.support.checks import INTEGER_MAX
 from tracker_raft.versions import NEWEST, OLDEST, RAISE_VERSION, Features
 
 _LIMITS: Final = MachineLimits()

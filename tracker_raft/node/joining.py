@@ -164,7 +164,7 @@ class SelfAddition:
 
     def _run(self) -> None:
         # Imported here, as in _ask.
-        from tracker_raft.client import TrackerClient
+        from tracker_raft.client.tracker_client import TrackerClient
 
         forks.watch_thread()
         identity = self._identity or NO_IDENTITY

@@ -43,7 +43,7 @@ from tracker_raft.support.system.late_imports import LATE_IMPORT
 if TYPE_CHECKING:
     from asyncio import AbstractEventLoop
 
-    from tracker_raft.client import TrackerClient
+    from tracker_raft.client.tracker_client import TrackerClient
     from tracker_raft.node.tracker import Tracker
 
 log = always_heard(logging.getLogger(__name__))

@@ -13,10 +13,20 @@ from tracker_raft.client.decoding import decode, decode_key, read_key, read_repl
 from tracker_raft.client.references import check_prefix
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.origins.protocol.hashed_files import hashed_name
-from tracker_raft.origins.protocol.operations import READERS
-from tracker_raft.protocol import commands
-from tracker_raft.protocol.commands import check_name, content_bytes
-from tracker_raft.protocol.fields import CONTENT_ID_BYTES
+from tracker_raft.origins.protocol.operations import (
+    READERS,
+    BindHash,
+    BindOrigin,
+    ClaimPart,
+    DescribeOrigin,
+    Origins,
+    ReadOrigin,
+    ReleasePart,
+    ReportPart,
+    UnbindOrigin,
+    check_url,
+)
+from tracker_raft.protocol.fields import CONTENT_ID_BYTES, check_int, check_name, content_bytes
 from tracker_raft.protocol.meta import NO_META, Meta, checked_meta, given_meta, meta_text
 from tracker_raft.support.arguments import (
     Duration,
@@ -33,7 +43,7 @@ PAGE = 500
 
 
 def _url_or_empty(value: object) -> str:
-    return "" if value == "" else commands.check_url(value)
+    return "" if value == "" else check_url(value)
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,7 +90,7 @@ def _parts_of(rows: Iterable[tuple[object, bytes]]) -> tuple[tuple[int, bytes], 
     parts = []
     for part, hashes in rows:
         whole = len(hashes) // CONTENT_ID_BYTES * CONTENT_ID_BYTES
-        parts.append((commands.check_int("part", part, 1, 1 << 20), bytes(hashes)[:whole]))
+        parts.append((check_int("part", part, 1, 1 << 20), bytes(hashes)[:whole]))
     return tuple(parts)
 
 
@@ -117,7 +127,7 @@ class PartClaim(AsJson):
 
 
 class OriginCalls:
-    """The methods of :class:`~tracker_raft.client.TrackerClient` for origins."""
+    """The methods of :class:`~tracker_raft.TrackerClient` for origins."""
 
     call: Callable[..., Reply]
     _rest_after_check: Callable[..., float]
@@ -164,8 +174,8 @@ class OriginCalls:
         sha256 = digest_of(sha256) if isinstance(sha256, str) else sha256
         digest = b"" if sha256 is None else content_bytes(sha256)
         text = meta_text(given_meta(meta))
-        operation = commands.BindOrigin(name, url, digest, readers, in_bytes_s(bytes_s), text)
-        commands.parse(operation.to_wire())  # credentials are not even sent
+        operation = BindOrigin(name, url, digest, readers, in_bytes_s(bytes_s), text)
+        operation.check_request()  # credentials are not even sent
         if text:
             deadline_s = self._rest_after_check(meta, deadline_s)
         reply = self.call(operation, deadline_s=deadline_s)
@@ -173,7 +183,7 @@ class OriginCalls:
 
     def unbind_origin(self, name: str, *, deadline_s: Duration | None = None) -> None:
         """Forget the origin of a name that is not published. Raises :class:`NotFound`."""
-        self.call(commands.UnbindOrigin(name), deadline_s=deadline_s)
+        self.call(UnbindOrigin(name), deadline_s=deadline_s)
 
     def origins(
         self,
@@ -186,7 +196,7 @@ class OriginCalls:
         applies to each page."""
         check_prefix(prefix)
         call = partial(self.call, level=level, deadline_s=deadline_s)
-        make = partial(commands.Origins, prefix, limit=PAGE)
+        make = partial(Origins, prefix, limit=PAGE)
         for _, page in pages(call, make, "origins", OriginState, lambda one: (one.name,)):
             yield from page
 
@@ -196,7 +206,7 @@ class OriginCalls:
         """Record the origin of a file that peers know by its hash, and return its name. A reader
         may do that."""
         size = in_bytes(size)
-        self.call(commands.BindHash(digest, size), deadline_s=deadline_s)
+        self.call(BindHash(digest, size), deadline_s=deadline_s)
         return hashed_name(digest, size)
 
     def origin(
@@ -209,7 +219,7 @@ class OriginCalls:
     ) -> OriginUpdate:
         """Return the origin of a name, and the pieces that were read from it after revision
         ``after``. Raises :class:`NotFound` if the name has no origin, or is published."""
-        operation = commands.ReadOrigin(name, after)
+        operation = ReadOrigin(name, after)
         reply = self.call(operation, level=level, deadline_s=deadline_s)
         return read_reply(operation, reply, OriginUpdate)
 
@@ -228,7 +238,7 @@ class OriginCalls:
         ``draft``, claim the task of describing the files. ``lost`` names a part to read again,
         because no peer has all of it any more.
         """
-        operation = commands.ClaimPart(name, peer, draft, lost)
+        operation = ClaimPart(name, peer, draft, lost)
         reply = self.call(operation, deadline_s=deadline_s)
         return read_reply(operation, reply, _claim_of)
 
@@ -251,7 +261,7 @@ class OriginCalls:
         manifest_bytes = in_bytes(manifest_bytes)
         size = in_bytes(size)
         numbers = manifest_bytes, size, pieces, part_pieces
-        operation = commands.DescribeOrigin(name, peer, fence, draft, *numbers, in_order)
+        operation = DescribeOrigin(name, peer, fence, draft, *numbers, in_order)
         self.call(operation, deadline_s=deadline_s)
 
     def report_part(
@@ -266,7 +276,7 @@ class OriginCalls:
         """Report the hashes of the next pieces of the part, and renew the claim. Returns the claim
         for the next report. Raises :class:`Conflict` if it is over."""
         part, fence, done = claim.part, claim.fence, claim.done
-        operation = commands.ReportPart(name, peer, part, fence, done, hashes)
+        operation = ReportPart(name, peer, part, fence, done, hashes)
         reply = self.call(operation, deadline_s=deadline_s)
         done += len(hashes) // CONTENT_ID_BYTES
         return read_reply(operation, reply, PartClaim, part=part, fence=fence, done=done)
@@ -284,7 +294,7 @@ class OriginCalls:
         """Give up the claim to read a part of an origin. ``reason`` says why it was not read.
         ``changed`` says that the files at the origin have changed, so that everything must be read
         anew."""
-        operation = commands.ReleasePart(name, peer, claim.part, claim.fence, reason, changed)
+        operation = ReleasePart(name, peer, claim.part, claim.fence, reason, changed)
         self.call(operation, deadline_s=deadline_s)
 
 

@@ -10,11 +10,13 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from typing import Final
 
-from tracker_raft.client import KeyState, TrackerClient
 from tracker_raft.client.features import if_supported
+from tracker_raft.client.results import KeyState
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.errors import BadRequest, NotFound, Unsupported
+from tracker_raft.fleet.protocol.agents import AgentState
 from tracker_raft.origins.protocol.hashed_files import MIRROR_NAMESPACE
-from tracker_raft.protocol.commands import AgentState, NamespaceRole
+from tracker_raft.protocol.namespaces import NamespaceRole
 from tracker_raft.support.output.units import first_few
 
 ID_CHARS: Final = 16

@@ -18,8 +18,7 @@ Modules, in reading order
 1. :mod:`.operation` shows how an operation is declared, and :mod:`.files` is the first example.
    :mod:`.roles` lists the roles that an operation can require, and :mod:`.fields` checks its
    fields. :mod:`.costs` estimates the work of applying it.
-2. :mod:`.commands` offers the operations by name. :mod:`.operation_list` lists those of all parts,
-   and decodes a request.
+2. :mod:`.operation_list` lists the operations of all parts, and decodes a request.
 3. :mod:`.wire` encodes frames, :mod:`.envelope` has the fields beside the operation, and
    :mod:`.entries` encodes entries.
 4. :mod:`.records` has the files and peers in replies, and :mod:`.changes` what a watch reports.

@@ -10,8 +10,10 @@ from collections.abc import Mapping
 from typing import Any, Final, Literal, TypeAlias, cast
 
 from tracker_raft.errors import BadRequest
-from tracker_raft.protocol.commands import INTEGER_MAX, FileRecord, check_int, check_text
+from tracker_raft.protocol.fields import check_int
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.as_json import AsJson
+from tracker_raft.support.checks import INTEGER_MAX, check_text
 from tracker_raft.support.structs import dataclass
 
 ChangeKind: TypeAlias = Literal[

@@ -11,16 +11,11 @@ from typing import Any, Final
 
 from tracker_raft.config import PROTOCOL_VERSION
 from tracker_raft.errors import BadRequest, Unsupported
-from tracker_raft.protocol import commands
-from tracker_raft.protocol.commands import (
-    INTEGER_MAX,
-    LABEL_BYTES_MAX,
-    Level,
-    brief,
-    check_int,
-    check_text,
-)
+from tracker_raft.protocol.fields import check_int
+from tracker_raft.protocol.operation import Level
+from tracker_raft.protocol.operation_list import BY_NAME
 from tracker_raft.protocol.wire import Message
+from tracker_raft.support.checks import INTEGER_MAX, LABEL_BYTES_MAX, brief, check_text
 
 FIELDS: Final = ("session", "seq", "low", "secret", "level", "seen", "deadline_ms")
 """The keys of a request besides ``id``, ``op`` and the operation's own fields. Each is checked only
@@ -99,7 +94,7 @@ def ids_of(message: Message) -> dict[str, Any]:
     """The fields that identify a request in a log; safe for malformed requests."""
     ids: dict[str, Any] = {"request": request_of(message)}
     op = message.get("op")
-    ids["op"] = op if type(op) is str and op in commands.BY_NAME else brief(op)
+    ids["op"] = op if type(op) is str and op in BY_NAME else brief(op)
     for key in ("session", "seq"):
         value = message.get(key)
         ids[key] = value if value is None or type(value) is int else brief(value)

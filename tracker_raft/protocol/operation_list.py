@@ -1,10 +1,19 @@
 """The list of the operations of all parts, and the tables that are derived from it. Pure.
 
-Trackers need it to decode requests and the log. A client sends its operations without it, so a
-program that only shares and fetches never loads the fleet's.
-"""
+Trackers need it to decode requests and the log. A client imports each operation from its module.
 
-# ruff: noqa: F403
+Every operation is one request map and one reply map (``docs/internals/protocol.md`` lists them)::
+
+    {"id": 7, "op": "publish", "session": 3, "seq": 12, "low": 12, "name": "models/a", ...}
+    {"id": 7, "ok": {...}, "at": [104, 0]}   or   {"id": 7, "error": "conflict", "message": ...}
+
+``at`` is the (log index, position in that entry) that the reply reflects. The operation classes
+hold the fields of the operation only. The other keys of a request (``id``, ``session``,
+``deadline_ms``...) are in :mod:`tracker_raft.protocol.envelope`.
+
+An operation checks its fields when it is made, so every instance is valid. Unknown keys are
+ignored; unknown operations are refused.
+"""
 
 from __future__ import annotations
 
@@ -13,39 +22,38 @@ from typing import Any, Final
 
 from tracker_raft import versions
 from tracker_raft.errors import UnknownOperation, Unsupported
-from tracker_raft.fleet.protocol.agents import *
-from tracker_raft.fleet.protocol.copies import *
-from tracker_raft.fleet.protocol.jobs import *
-from tracker_raft.fleet.protocol.placements import *
-from tracker_raft.fleet.protocol.releases import *
-from tracker_raft.fleet.protocol.rollouts import *
-from tracker_raft.fleet.protocol.staging import *
-from tracker_raft.fleet.protocol.turns import *
-from tracker_raft.origins.protocol.mirror_use import *
-from tracker_raft.origins.protocol.operations import *
-from tracker_raft.protocol.access import *
-from tracker_raft.protocol.audit import *
-from tracker_raft.protocol.backups import *
-from tracker_raft.protocol.batches import *
+from tracker_raft.fleet.protocol import (
+    agents,
+    copies,
+    jobs,
+    placements,
+    releases,
+    rollouts,
+    staging,
+    turns,
+)
+from tracker_raft.origins.protocol import mirror_use
+from tracker_raft.origins.protocol import operations as origins
+from tracker_raft.protocol import (
+    access,
+    audit,
+    backups,
+    batches,
+    files,
+    namespaces,
+    publishers,
+    quotas,
+    retention,
+    role_requests,
+    rollover,
+    sessions,
+    swarm,
+    trackers,
+    write_queue,
+)
 from tracker_raft.protocol.costs import BYTES_ONLY, Cost
-from tracker_raft.protocol.fields import *
-from tracker_raft.protocol.fields import brief as brief
-from tracker_raft.protocol.files import *
-from tracker_raft.protocol.namespaces import *
-from tracker_raft.protocol.operation import Kind
-from tracker_raft.protocol.operation import Level as Level
-from tracker_raft.protocol.operation import Operation as Operation
-from tracker_raft.protocol.operation import names_written as names_written
-from tracker_raft.protocol.publishers import *
-from tracker_raft.protocol.quotas import *
-from tracker_raft.protocol.records import *
-from tracker_raft.protocol.retention import *
-from tracker_raft.protocol.role_requests import *
-from tracker_raft.protocol.rollover import *
-from tracker_raft.protocol.sessions import *
-from tracker_raft.protocol.swarm import *
-from tracker_raft.protocol.trackers import *
-from tracker_raft.protocol.write_queue import *
+from tracker_raft.protocol.operation import Kind, Operation
+from tracker_raft.support.checks import brief
 
 
 def by_name(things: Iterable[object]) -> dict[str, type[Operation]]:
@@ -61,7 +69,34 @@ def by_name(things: Iterable[object]) -> dict[str, type[Operation]]:
     return found
 
 
-DECLARED: Final = by_name([*globals().values()])
+_MODULES: Final = (
+    agents,
+    copies,
+    jobs,
+    placements,
+    releases,
+    rollouts,
+    staging,
+    turns,
+    mirror_use,
+    origins,
+    access,
+    audit,
+    backups,
+    batches,
+    files,
+    namespaces,
+    publishers,
+    quotas,
+    retention,
+    role_requests,
+    rollover,
+    sessions,
+    swarm,
+    trackers,
+    write_queue,
+)
+DECLARED: Final = by_name(one for module in _MODULES for one in vars(module).values())
 """All operations, including those that only trackers log."""
 BY_NAME: Final = {op: cls for op, cls in DECLARED.items() if cls.declared.role is not None}
 """Operations that clients may send."""

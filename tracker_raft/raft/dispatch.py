@@ -13,7 +13,6 @@ import logging
 from typing import Protocol
 
 from tracker_raft.errors import BadRequest, Unsupported
-from tracker_raft.protocol.commands import brief
 from tracker_raft.protocol.wire import Message
 from tracker_raft.raft.election.driver import ElectionDriver
 from tracker_raft.raft.engine import filters
@@ -24,6 +23,7 @@ from tracker_raft.raft.membership.configuration import is_members, read_command
 from tracker_raft.raft.reconfiguration.history_keeper import HistoryKeeper
 from tracker_raft.raft.transport.outgoing import Outgoing
 from tracker_raft.raft.wakeups import StepKind
+from tracker_raft.support.checks import brief
 
 log = logging.getLogger(__name__)
 

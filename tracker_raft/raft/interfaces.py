@@ -10,7 +10,7 @@ from collections.abc import Callable
 from enum import Enum
 from typing import Any, Protocol
 
-from tracker_raft.machine import TrackerMachine
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.protocol.wire import Message
 from tracker_raft.raft.membership.configuration import NodeFacts
 from tracker_raft.raft.membership.history import History

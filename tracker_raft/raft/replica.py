@@ -28,9 +28,10 @@ from typing import Any
 
 from tracker_raft.config import NodeConfig
 from tracker_raft.errors import Busy, Damaged, LocalError, P2PError, Removed, ShuttingDown
-from tracker_raft.machine import Applied, TrackerMachine
+from tracker_raft.machine.applied import Applied
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.protocol import log_view
-from tracker_raft.protocol.commands import Level
+from tracker_raft.protocol.operation import Level
 from tracker_raft.protocol.wire import Message
 from tracker_raft.raft.dispatch import Dispatcher, step_needed
 from tracker_raft.raft.divergence import CHECK_EVERY, DivergenceCheck, FatalReplicaError

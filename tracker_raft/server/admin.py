@@ -15,12 +15,30 @@ from typing import Any
 
 from tracker_raft.config import NodeConfig
 from tracker_raft.errors import Forbidden, P2PError, Unavailable, UnknownOperation, Unsupported
-from tracker_raft.protocol import commands
-from tracker_raft.protocol.access import Actor
-from tracker_raft.protocol.audit import NOTE_ID_BYTES
-from tracker_raft.protocol.commands import Operation
+from tracker_raft.protocol.access import (
+    Actor,
+    Enroll,
+    ObtainIdentity,
+    ReadAuthority,
+    RenewCertificate,
+    SetIdentity,
+)
+from tracker_raft.protocol.audit import NOTE_ID_BYTES, NoteAction
 from tracker_raft.protocol.entries import pack_operation
 from tracker_raft.protocol.founding import as_text
+from tracker_raft.protocol.operation import Level, Operation
+from tracker_raft.protocol.rollover import RotateAuthorities
+from tracker_raft.protocol.trackers import (
+    AddNode,
+    Ping,
+    ReadLog,
+    ReadStats,
+    RemoveNode,
+    SnapshotPart,
+    Status,
+    TakeSnapshot,
+    TransferLeadership,
+)
 from tracker_raft.raft.membership.configuration import fingerprint
 from tracker_raft.raft.proposals.pending import (
     NOWHERE,
@@ -91,38 +109,38 @@ class Admin:
         resources held for it.
         """
         match operation:
-            case commands.Ping():
+            case Ping():
                 answer({"ok": {}}, NOWHERE)
-            case commands.Status():
+            case Status():
                 hosts = asker.clear_hosts() if self._identity.protection.offered else ()
                 answer({"ok": {**self.status(), "clear_clients": hosts}}, NOWHERE)
-            case commands.ReadStats():
+            case ReadStats():
                 self._answer_stats(asker.actor, answer)
-            case commands.TakeSnapshot():
+            case TakeSnapshot():
                 self._backups.take(operation, deadline_s, answer, asker)
-            case commands.SnapshotPart():
+            case SnapshotPart():
                 self._backups.part(operation, answer, asker)
-            case commands.ReadLog(limit):
+            case ReadLog(limit):
                 answer({"ok": self._replica.log_tail(limit)}, NOWHERE)
-            case commands.ReadAuthority() | commands.Enroll() | commands.RenewCertificate():
+            case ReadAuthority() | Enroll() | RenewCertificate():
                 self._certificates.request(operation, Asking(asker, deadline_s, answer))
-            case commands.SetIdentity(mode):
+            case SetIdentity(mode):
                 audited = self._audited(operation.op, mode, deadline_s, asker, answer)
                 self._identity.set_mode(mode, deadline_s, audited)
-            case commands.ObtainIdentity(line):
+            case ObtainIdentity(line):
                 self._identity.obtain(line, answer)
-            case commands.RotateAuthorities(mode):
+            case RotateAuthorities(mode):
                 audited = self._audited(operation.op, mode, deadline_s, asker, answer)
                 self._rotate(mode, deadline_s, asker, audited)
-            case commands.AddNode(node, birth, raft, endpoint):
+            case AddNode(node, birth, raft, endpoint):
                 done = self._noted(operation, deadline_s, asker, answer)
                 self._replica.add_member(node, birth, raft, endpoint, deadline_s, done)
-            case commands.RemoveNode(node):
+            case RemoveNode(node):
                 done = self._noted(operation, deadline_s, asker, answer)
                 self._replica.remove_member(node, deadline_s, done)
-            case commands.TransferLeadership(to) if to == self._config.node and self._leads:
+            case TransferLeadership(to) if to == self._config.node and self._leads:
                 answer({"ok": {"leader": to}}, NOWHERE)
-            case commands.TransferLeadership(to):
+            case TransferLeadership(to):
 
                 def settled(leader: str | None, error: P2PError | None) -> None:
                     if error is None and to not in (
@@ -153,7 +171,7 @@ class Admin:
 
     def _noted(
         self,
-        change: commands.AddNode | commands.RemoveNode,
+        change: AddNode | RemoveNode,
         deadline_s: float,
         asker: CertificateClient,
         answer: ReplyCallback,
@@ -173,7 +191,7 @@ class Admin:
         if asker.actor is None:
             return
         try:
-            note = commands.NoteAction(asker.actor, action, detail, os.urandom(NOTE_ID_BYTES))
+            note = NoteAction(asker.actor, action, detail, os.urandom(NOTE_ID_BYTES))
             packed = pack_operation(0, 0, 0, note.to_wire())
             self._replica.submit(packed, deadline_s, lambda reply, at: None, own=True)
         except P2PError as refusal:
@@ -323,7 +341,7 @@ def _milliseconds(seconds: float | None) -> int | None:
 
 def unless_revoked(
     replica: Replica,
-    actor: commands.Actor | None,
+    actor: Actor | None,
     deadline_s: float,
     answer: ReplyCallback,
     act: Callable[[], None],
@@ -341,4 +359,4 @@ def unless_revoked(
         except P2PError as refusal:
             answer(refusal.to_wire(), NOWHERE)
 
-    replica.read(commands.Level.LINEARIZABLE, 0, deadline_s, current)
+    replica.read(Level.LINEARIZABLE, 0, deadline_s, current)

@@ -29,9 +29,8 @@ from tracker_raft.identity.principal import AccessRole
 from tracker_raft.identity.renewal import renew_own
 from tracker_raft.identity.rollover import Ids, RolloverTask
 from tracker_raft.machine.access.rollover import ACCEPTED_MS, Rollover
-from tracker_raft.protocol.commands import Level
 from tracker_raft.protocol.entries import pack_operation
-from tracker_raft.protocol.operation import Operation
+from tracker_raft.protocol.operation import Level, Operation
 from tracker_raft.protocol.rollover import (
     AdvanceRollover,
     BeginRollover,

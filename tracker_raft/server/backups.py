@@ -17,7 +17,8 @@ from pathlib import Path
 from typing import Any, Final, Protocol
 
 from tracker_raft.errors import NotFound, P2PError, Unavailable
-from tracker_raft.protocol.commands import Level, SnapshotPart, TakeSnapshot
+from tracker_raft.protocol.operation import Level
+from tracker_raft.protocol.trackers import SnapshotPart, TakeSnapshot
 from tracker_raft.raft.proposals.pending import NOWHERE, Reply, ReplyCallback
 from tracker_raft.raft.replica import Replica
 from tracker_raft.raft.snapshot import file as snapshots

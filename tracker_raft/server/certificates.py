@@ -23,11 +23,10 @@ from tracker_raft.errors import BadRequest, Conflict, Forbidden, P2PError, Unsup
 from tracker_raft.identity.credentials import Trust
 from tracker_raft.identity.join_line import token_of
 from tracker_raft.identity.principal import AccessRole, Principal
-from tracker_raft.protocol import commands
-from tracker_raft.protocol.access import Actor
-from tracker_raft.protocol.commands import Level, Operation
+from tracker_raft.protocol.access import Actor, Enroll, RenewCertificate, RenewKey, UseToken
 from tracker_raft.protocol.entries import pack_operation
 from tracker_raft.protocol.failure_phrases import LAPSED, NOTHING_ISSUED
+from tracker_raft.protocol.operation import Level, Operation
 from tracker_raft.raft.proposals.pending import NOWHERE, Position, Reply, ReplyCallback, opened
 from tracker_raft.raft.replica import Replica
 from tracker_raft.support.system import real_time
@@ -92,9 +91,9 @@ class Certificates:
         if authorities is None:
             raise Unsupported(NO_IDENTITY)
         match operation:
-            case commands.Enroll():
+            case Enroll():
                 self._enroll(authorities, operation, asking)
-            case commands.RenewCertificate(request):
+            case RenewCertificate(request):
                 self._renew(authorities, request, asking)
             case _:
                 asking.answer({"ok": {**_accepted(authorities.issuer), **self._clock()}}, NOWHERE)
@@ -104,11 +103,9 @@ class Certificates:
         own = self._identity.protection.credentials
         return {"node": own and own.principal.name, "clock_ms": real_time.time_ns() // 1_000_000}
 
-    def _enroll(self, authorities: Authorities, wanted: commands.Enroll, asking: Asking) -> None:
+    def _enroll(self, authorities: Authorities, wanted: Enroll, asking: Asking) -> None:
         token = token_of(wanted.secret)
-        operation = commands.UseToken(
-            token, _key_id(wanted.request), wanted.name, asking.client.host
-        )
+        operation = UseToken(token, _key_id(wanted.request), wanted.name, asking.client.host)
 
         def use_token() -> None:
             role = self._check(self._replica.machine.role_of(token), wanted)
@@ -133,7 +130,7 @@ class Certificates:
             *(Level.LINEARIZABLE, 0, deadline_s, go_on), owner=client.owner, holder=client
         )
 
-    def _check(self, role: str | None, wanted: commands.Enroll) -> str:
+    def _check(self, role: str | None, wanted: Enroll) -> str:
         """Return the join token's ``role``. Raise if the token is invalid or for the wrong role, or
         if the joining tracker is already a member."""
         if role is None:
@@ -180,14 +177,14 @@ class Certificates:
             if role == AccessRole.TRACKER:
                 raise Forbidden(f"a tracker renews its certificate by itself; {NOTHING_ISSUED}")
             authorities.require_ready(role)
-            self._issue(authorities, commands.RenewKey(key, role, name), request, asking)
+            self._issue(authorities, RenewKey(key, role, name), request, asking)
 
         self._when_current(renew, asking)
 
     def _issue(
         self,
         authorities: Authorities,
-        operation: commands.UseToken | commands.RenewKey,
+        operation: UseToken | RenewKey,
         request: bytes,
         asking: Asking,
     ) -> None:

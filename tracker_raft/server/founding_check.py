@@ -10,13 +10,13 @@ from functools import partial
 from typing import Final
 
 from tracker_raft.errors import OtherFounding, Unavailable
-from tracker_raft.protocol import commands
 from tracker_raft.protocol.founding import Founding
+from tracker_raft.protocol.trackers import Ping, ReadStats, Status
 from tracker_raft.server.requests import Requests
 from tracker_raft.server.services import ClientRequest
 from tracker_raft.versions import OLDEST
 
-_ABOUT_ITSELF: Final = commands.Ping.op, commands.Status.op, commands.ReadStats.op
+_ABOUT_ITSELF: Final = Ping.op, Status.op, ReadStats.op
 """The operations that an operator needs to examine, add or replace any tracker."""
 
 

@@ -21,7 +21,7 @@ from typing import Any, Final
 
 from tracker_raft.config import Address, is_loopback
 from tracker_raft.errors import BadRequest
-from tracker_raft.protocol.commands import Invitations, Invite, token_for
+from tracker_raft.protocol.swarm import Invitations, Invite, token_for
 from tracker_raft.raft.interfaces import Scheduler
 from tracker_raft.server.peer_polls import PeerPoll, PeerPolls, PollCallback
 from tracker_raft.support.boundary import Boundary

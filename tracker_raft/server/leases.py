@@ -11,8 +11,8 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from tracker_raft.errors import Busy, NoLeader, NotFound, P2PError, ShuttingDown
-from tracker_raft.protocol.commands import Level
 from tracker_raft.protocol.entries import pack_operation
+from tracker_raft.protocol.operation import Level
 from tracker_raft.protocol.operation_list import RENEW_MANY
 from tracker_raft.raft.replica import Replica
 from tracker_raft.server.connection import ClientConnection

@@ -11,7 +11,7 @@ from itertools import islice
 from typing import Any, Final
 
 from tracker_raft.config import Address
-from tracker_raft.machine import TrackerMachine
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.support.net import own_addresses
 
 HOSTS_MAX: Final = 64

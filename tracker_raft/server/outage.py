@@ -22,7 +22,7 @@ import math
 from collections import OrderedDict
 from typing import Final
 
-from tracker_raft.machine import TrackerMachine
+from tracker_raft.machine.tracker_machine import TrackerMachine
 
 RETURNS_PER_S: Final = 50
 """The hosts that one slow tracker admits in a second, while it serves those that are back."""

@@ -22,11 +22,12 @@ from hashlib import sha256
 from typing import Final, NamedTuple
 
 from tracker_raft.errors import BadRequest, P2PError, SessionExpired
-from tracker_raft.machine import TrackerMachine
-from tracker_raft.protocol.commands import Level, brief
+from tracker_raft.machine.tracker_machine import TrackerMachine
+from tracker_raft.protocol.operation import Level
 from tracker_raft.protocol.wire import Message
 from tracker_raft.raft.replica import Replica
 from tracker_raft.support.bounded import put_newest
+from tracker_raft.support.checks import brief
 from tracker_raft.versions import SESSIONS_GUARDED
 
 PROVEN_MAX: Final = 1_024

@@ -31,20 +31,32 @@ from tracker_raft.errors import (
 )
 from tracker_raft.identity import rights
 from tracker_raft.identity.tickets import TicketSigner
-from tracker_raft.protocol import commands, operation_list
+from tracker_raft.protocol import operation_list
 from tracker_raft.protocol.access import Actor
-from tracker_raft.protocol.commands import INTEGER_MAX, Level, Operation, check_int
 from tracker_raft.protocol.entries import ROWS_SINCE, pack_operation, pack_publish
 from tracker_raft.protocol.envelope import level_of, numbered, request_of
-from tracker_raft.protocol.files import UNDO_FIELDS, conditions_unsupported
+from tracker_raft.protocol.fields import check_int
+from tracker_raft.protocol.files import (
+    UNDO_FIELDS,
+    List,
+    Publish,
+    WatchChanges,
+    conditions_unsupported,
+    publish_row,
+)
 from tracker_raft.protocol.meta import META_FIELDS, meta_unsupported
+from tracker_raft.protocol.operation import Level, Operation, names_written
+from tracker_raft.protocol.sessions import CloseSession, OpenSession
 from tracker_raft.protocol.signatures import (
     SIGNED_FIELDS,
     TIMED_FIELDS,
     check_signature,
     check_time,
 )
+from tracker_raft.protocol.swarm import Invitations, Invite, Join, JoinMany, Peers, Renew
+from tracker_raft.protocol.trackers import Ping
 from tracker_raft.protocol.wide_tags import check_tags_allowed
+from tracker_raft.protocol.write_queue import QueueJob, QueueWrite
 from tracker_raft.raft.proposals.admission import RETRY_MAX_S
 from tracker_raft.raft.proposals.pending import (
     NOWHERE,
@@ -67,6 +79,7 @@ from tracker_raft.server.time_slices import RoundBudget
 from tracker_raft.server.watches import Watches
 from tracker_raft.server.write_queues import JOB_HOLD_S, WriteQueues
 from tracker_raft.support.boundary import Boundary
+from tracker_raft.support.checks import INTEGER_MAX
 from tracker_raft.support.net import own_addresses
 from tracker_raft.support.net.budgets import Budget, RequestRates, SessionShares, SwarmShares
 from tracker_raft.support.system import real_time as time
@@ -173,13 +186,13 @@ class Requests:
             **dict.fromkeys(operation_list.BY_NAME, self._run_admin),
             **{cls.op: self.write for cls in operation_list.WRITES},
             **{cls.op: self._read for cls in operation_list.READS},
-            commands.Publish.op: self._publish,
-            commands.WatchChanges.op: self._watch,
-            commands.Renew.op: self._renew_lease,
-            commands.QueueWrite.op: self._queue_write,
-            commands.QueueJob.op: self._queue_job,
-            commands.Invite.op: self._invite,
-            commands.Invitations.op: self._await_invitations,
+            Publish.op: self._publish,
+            WatchChanges.op: self._watch,
+            Renew.op: self._renew_lease,
+            QueueWrite.op: self._queue_write,
+            QueueJob.op: self._queue_job,
+            Invite.op: self._invite,
+            Invitations.op: self._await_invitations,
             **self._agents.handlers,
             **services.mirrors(self).handlers,
         }
@@ -258,7 +271,7 @@ class Requests:
     def _check_rate(self, actor: Actor | None, op: str) -> None:
         """Raise :class:`Busy` if ``actor`` exceeds its quota of requests per second. Pings are
         exempt, because they tell clients that a tracker is alive."""
-        if actor is None or op == commands.Ping.op:
+        if actor is None or op == Ping.op:
             return
         per_s = self.replica.machine.quota(actor, "requests_s")
         if per_s:
@@ -309,7 +322,7 @@ class Requests:
         ):
             self.write(request)
             return
-        row, signature = commands.publish_row(request.message), b""
+        row, signature = publish_row(request.message), b""
         if request.message.get("signature", b"") != b"":
             check_signature("signature", request.message["signature"])
             signature = self._with_signatures(request.message).get("signature", b"")
@@ -337,21 +350,21 @@ class Requests:
 
     def _write_parsed(self, request: ClientRequest, operation: Operation) -> None:
         deadline_s = self.deadline_s(request)
-        if isinstance(operation, commands.OpenSession):
+        if isinstance(operation, OpenSession):
             self._open_session(request, operation, deadline_s)
             return
         numbers = numbered(request.message)
-        if isinstance(operation, commands.CloseSession) and operation.target != numbers[0]:
+        if isinstance(operation, CloseSession) and operation.target != numbers[0]:
             raise BadRequest(
                 f"target is {operation.target}, expected {numbers[0]}: a session can only close "
                 f"itself; nothing was closed"
             )
-        if isinstance(operation, commands.Join | commands.JoinMany):
+        if isinstance(operation, Join | JoinMany):
             operation = self._admitted_joins(operation, request.connection)
             request = request._replace(answer=partial(self._joined, request.answer))
         operation = self._agents.as_logged(operation, request.connection)
         packed = pack_operation(*numbers, self._with_signatures(operation.to_wire()))
-        names = commands.names_written(operation)
+        names = names_written(operation)
         self._submit(request, numbers[0], packed, deadline_s, names)
 
     def _with_signatures(self, fields: Mapping[str, Any]) -> Mapping[str, Any]:
@@ -428,7 +441,7 @@ class Requests:
             answer(error_reply(refused, packed), NOWHERE)
 
     def _open_session(
-        self, request: ClientRequest, operation: commands.OpenSession, deadline_s: float
+        self, request: ClientRequest, operation: OpenSession, deadline_s: float
     ) -> None:
         """Submit the opening of a request session, within the client's share of sessions. Raises
         :class:`LimitReached`."""
@@ -453,11 +466,11 @@ class Requests:
         connection.opening += 1
 
     def _admitted_joins(
-        self, wanted: commands.Join | commands.JoinMany, connection: ClientConnection
-    ) -> commands.Join | commands.JoinMany:
+        self, wanted: Join | JoinMany, connection: ClientConnection
+    ) -> Join | JoinMany:
         """Return the part of ``wanted`` that fits the client's share. Raises :class:`LimitReached`
         if none does, and :class:`NotFound` if the peer must join all its swarms again."""
-        if isinstance(wanted, commands.Join):
+        if isinstance(wanted, Join):
             self._count_join(wanted, connection)
             return wanted
         if wanted.continues:
@@ -471,7 +484,7 @@ class Requests:
                 return replace(wanted, contents=wanted.contents[:count])
         return wanted
 
-    def _count_join(self, wanted: commands.Join, connection: ClientConnection) -> None:
+    def _count_join(self, wanted: Join, connection: ClientConnection) -> None:
         """Count a new swarm membership against the client's share. Raises :class:`LimitReached`."""
         room = self.replica.machine.capacity_for(wanted)
         if room is not None:
@@ -494,7 +507,7 @@ class Requests:
         machine = self.replica.machine
         return {"signers": machine.tracker_keys(), "time_ms": machine.time_ms}
 
-    def _ticket(self, wanted: commands.Peers, actor: Actor | None) -> dict[str, Any]:
+    def _ticket(self, wanted: Peers, actor: Actor | None) -> dict[str, Any]:
         """Return the reply fields for checking tickets, and a ticket for the content if ``actor``
         wants one and may have it."""
         found, machine, signer = self.for_tickets(), self.replica.machine, self._signer()
@@ -513,7 +526,7 @@ class Requests:
         deadline_s = self.deadline_s(request)
         level = level_of(message)
         seen = check_int("seen", message.get("seen", 0), 0, INTEGER_MAX)
-        if isinstance(operation, commands.Peers) and self._is_on_network:
+        if isinstance(operation, Peers) and self._is_on_network:
             answer = partial(self._answer_peers, answer, connection.is_near)
         elif type(operation) in self._agents.extended_reads:
             answer = partial(self._answer_extended, answer, operation)
@@ -562,13 +575,13 @@ class Requests:
         machine = self.replica.machine
         at = (machine.applied, 0)
         try:
-            if isinstance(operation, commands.List) and self._rounds.crowded:
+            if isinstance(operation, List) and self._rounds.crowded:
                 operation = replace(operation, limit=min(operation.limit, SHORT_PAGE))
             found = machine.query(operation, actor, self.replica.time_ms())
-            is_long_search = isinstance(operation, commands.List) and "after" in found
+            is_long_search = isinstance(operation, List) and "after" in found
             if is_long_search or len(found.get("files", ())) >= SHORT_PAGE:
                 self._rounds.note_long()
-            if isinstance(operation, commands.Peers):
+            if isinstance(operation, Peers):
                 found |= self._ticket(operation, actor)
             answer({"ok": found}, at)
         except P2PError as refusal:
@@ -583,14 +596,14 @@ class Requests:
         self._admin(operation, self.deadline_s(request), request.answer, request.connection)
 
     def _watch(self, request: ClientRequest) -> None:
-        wanted = commands.WatchChanges.from_wire(request.message)
+        wanted = WatchChanges.from_wire(request.message)
         connection = request.connection
         deadline_s, answer = self.deadline_s(request), request.answer
         owner, actor = connection.owner, connection.actor
         self._watches.watch(wanted, deadline_s, connection, answer, owner, actor)
 
     def _renew_lease(self, request: ClientRequest) -> None:
-        peer = commands.Renew.from_wire(request.message).peer
+        peer = Renew.from_wire(request.message).peer
         self.deadline_s(request)  # raises if it is invalid
         left_ms = self.leases.renew(peer, request.connection)
         request.answer({"ok": {"lease_ms": left_ms, **self.for_tickets()}}, NOWHERE)
@@ -610,14 +623,12 @@ class Requests:
         return self.replica.machine.lease_left_ms(peer) is not None
 
     def _queue_write(self, request: ClientRequest) -> None:
-        self._queue(request, commands.QueueWrite.from_wire(request.message), self._write_queues)
+        self._queue(request, QueueWrite.from_wire(request.message), self._write_queues)
 
     def _queue_job(self, request: ClientRequest) -> None:
-        self._queue(request, commands.QueueJob.from_wire(request.message), self._job_queues)
+        self._queue(request, QueueJob.from_wire(request.message), self._job_queues)
 
-    def _queue(
-        self, request: ClientRequest, wanted: commands.QueueWrite, queues: WriteQueues
-    ) -> None:
+    def _queue(self, request: ClientRequest, wanted: QueueWrite, queues: WriteQueues) -> None:
         """Add a writer to a name's queue at the leader, or remove it. A follower declines,
         so the client moves on until all writers meet at the leader."""
         deadline_s, connection = self.deadline_s(request), request.connection
@@ -635,13 +646,13 @@ class Requests:
             queues.wait(wanted, deadline_s, connection, answer, connection.owner)
 
     def _invite(self, request: ClientRequest) -> None:
-        invite = commands.Invite.from_wire(request.message)
+        invite = Invite.from_wire(request.message)
         self.deadline_s(request)  # raises if it is invalid
         reply = self._invitations.invite(invite, request.connection.host)
         request.answer({"ok": reply}, NOWHERE)
 
     def _await_invitations(self, request: ClientRequest) -> None:
-        wanted = commands.Invitations.from_wire(request.message)
+        wanted = Invitations.from_wire(request.message)
         deadline_s, connection = self.deadline_s(request), request.connection
         with self.resting(request) as answer:
             self._invitations.wait(wanted, deadline_s, connection, answer, connection.owner)

@@ -41,12 +41,12 @@ from sortedcontainers import SortedDict
 
 from tracker_raft.config import WireLimits
 from tracker_raft.errors import LimitReached, NoLeader, P2PError, ShuttingDown
-from tracker_raft.machine import TrackerMachine
 from tracker_raft.machine.names.history import unpack
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.protocol import wire
 from tracker_raft.protocol.access import Actor
 from tracker_raft.protocol.changes import Place
-from tracker_raft.protocol.commands import WatchChanges
+from tracker_raft.protocol.files import WatchChanges
 from tracker_raft.raft.interfaces import Scheduler
 from tracker_raft.raft.proposals.pending import Reply, ReplyCallback
 from tracker_raft.server.long_polls import LongPolls

@@ -11,7 +11,7 @@ from __future__ import annotations
 from collections.abc import Hashable
 from typing import Final
 
-from tracker_raft.protocol.commands import QueueWrite
+from tracker_raft.protocol.write_queue import QueueWrite
 from tracker_raft.raft.interfaces import Handle, Scheduler
 from tracker_raft.server.peer_polls import PeerPoll, PeerPolls, PollCallback
 from tracker_raft.support.boundary import Boundary

@@ -20,23 +20,14 @@ def is_windows() -> bool:
     return sys.platform == "win32"
 
 
-def _full_name(module: str, package: str) -> str:
-    is_full = module.partition(".")[0] == package.partition(".")[0]
-    return module if is_full else f"{package}.{module}"
-
-
 def attach(
     package: str,
     names: Mapping[str, str],
-    internal: str = "",
 ) -> tuple[Callable[[str], Any], Callable[[], list[str]], list[str]]:
     """Return the ``__getattr__``, ``__dir__`` and ``__all__`` that let ``package`` import each
     public name at its first use.
 
-    ``names`` maps each module to its public names, divided by spaces. A module outside the package
-    has its full name. ``internal`` has the
-    names that only agents and peers need. They can be imported, but ``dir()``, ``help()`` and the
-    reference leave them out.
+    ``names`` maps each module to its public names, divided by spaces.
     """
     module_of = {name: module for module, held in names.items() for name in held.split()}
 
@@ -45,7 +36,7 @@ def attach(
             if is_windows():
                 raise ImportError(WINDOWS)
             with LATE_IMPORT:
-                value = getattr(import_module(_full_name(module_of[name], package)), name)
+                value = getattr(import_module(module_of[name]), name)
             setattr(sys.modules[package], name, value)
             return value
         if not name.startswith("_"):
@@ -57,6 +48,6 @@ def attach(
         raise AttributeError(f"module {package!r} has no attribute {name!r}")
 
     def listed() -> list[str]:
-        return sorted({*vars(sys.modules[package]), *module_of} - {*internal.split()})
+        return sorted({*vars(sys.modules[package]), *module_of})
 
     return get, listed, sorted(module_of)

@@ -70,12 +70,14 @@ if TYPE_CHECKING:
     from tracker_raft.testing.evidence import Observations as Observations
     from tracker_raft.testing.evidence import judge as judge
     from tracker_raft.testing.fault_names import FaultName as FaultName
-    from tracker_raft.testing.linearizability import History as History
-    from tracker_raft.testing.linearizability import KeyValue as KeyValue
-    from tracker_raft.testing.linearizability import Model as Model
-    from tracker_raft.testing.linearizability import Queue as Queue
-    from tracker_raft.testing.linearizability import Register as Register
-    from tracker_raft.testing.linearizability import assert_linearizable as assert_linearizable
+    from tracker_raft.testing.linearizability.checker import (
+        assert_linearizable as assert_linearizable,
+    )
+    from tracker_raft.testing.linearizability.history import History as History
+    from tracker_raft.testing.linearizability.models import KeyValue as KeyValue
+    from tracker_raft.testing.linearizability.models import Model as Model
+    from tracker_raft.testing.linearizability.models import Queue as Queue
+    from tracker_raft.testing.linearizability.models import Register as Register
     from tracker_raft.testing.nemeses import NEMESES as NEMESES
     from tracker_raft.testing.nemeses import add_member as add_member
     from tracker_raft.testing.nemeses import bridge as bridge
@@ -103,15 +105,17 @@ else:
         {
             "tracker_raft.fleet.testing.agent_nemeses": "AGENT_NEMESES crash_loop_agent "
             "fill_store freeze_agent kill_agent rot_store slow_agent wipe_store",
-            "chaos": "Chaos",
-            "cluster": "ChaosCluster",
-            "evidence": "Observations Finding judge",
-            "fault_names": "FaultName",
-            "linearizability": "History KeyValue Model Queue Register assert_linearizable",
-            "nemeses": "NEMESES add_member bridge drift failing_disk flip_bit full_disk isolate "
-            "kill lose_disk lose_file mute pause replace_member restart rolling_restart "
-            "hanging_disk slow_disk slow_network",
-            "recorded_client": "placeholder",
-            "workload": "Workload",
+            "tracker_raft.testing.chaos": "Chaos",
+            "tracker_raft.testing.cluster": "ChaosCluster",
+            "tracker_raft.testing.evidence": "Finding Observations judge",
+            "tracker_raft.testing.fault_names": "FaultName",
+            "tracker_raft.testing.linearizability.checker": "assert_linearizable",
+            "tracker_raft.testing.linearizability.history": "History",
+            "tracker_raft.testing.linearizability.models": "KeyValue Model Queue Register",
+            "tracker_raft.testing.nemeses": "NEMESES add_member bridge drift failing_disk "
+            "flip_bit full_disk hanging_disk isolate kill lose_disk lose_file mute pause "
+            "replace_member restart rolling_restart slow_disk slow_network",
+            "tracker_raft.testing.recorded_client": "placeholder",
+            "tracker_raft.testing.workload": "Workload",
         },
     )

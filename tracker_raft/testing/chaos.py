@@ -12,7 +12,7 @@ from itertools import count
 from types import TracebackType
 from typing import Any, Self, cast
 
-from tracker_raft.cluster import Cluster
+from tracker_raft.cluster.local import Cluster
 from tracker_raft.errors import BadRequest
 from tracker_raft.support.arguments import (
     Duration,

@@ -12,9 +12,9 @@ from typing import Any, ClassVar, Self
 
 import psutil
 
-from tracker_raft.client import TrackerClient
-from tracker_raft.cluster import Cluster
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.cluster.launch import Launch, bring_up
+from tracker_raft.cluster.local import Cluster
 from tracker_raft.cluster.status import NodeReport, to_json
 from tracker_raft.errors import BadRequest, P2PError
 from tracker_raft.fleet.testing.agents import Agents

@@ -15,7 +15,7 @@ import tempfile
 from contextlib import suppress
 from pathlib import Path
 
-from tracker_raft.cluster import Cluster
+from tracker_raft.cluster.local import Cluster
 from tracker_raft.errors import P2PError
 from tracker_raft.support.system import locks
 

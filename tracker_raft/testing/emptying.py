@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Final
 
 from tracker_raft.errors import LocalError
 from tracker_raft.identity import credentials
-from tracker_raft.machine import TrackerMachine
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.protocol.founding import Founding
 from tracker_raft.raft.log.directory import Directory
 from tracker_raft.raft.snapshot import file as snapshot_file

@@ -10,7 +10,7 @@ from typing import Self
 
 import psutil
 
-from tracker_raft.cluster import Cluster
+from tracker_raft.cluster.local import Cluster
 from tracker_raft.errors import P2PError
 from tracker_raft.identity.credentials import DIRECTORY
 from tracker_raft.raft.startup.data_directory import REMOVED_NAME

@@ -26,7 +26,7 @@ from contextlib import AbstractContextManager, ExitStack, contextmanager, suppre
 from functools import partial
 from pathlib import Path
 
-from tracker_raft.cluster import Cluster
+from tracker_raft.cluster.local import Cluster
 from tracker_raft.errors import LocalError
 from tracker_raft.raft.log import head
 from tracker_raft.raft.log.directory import Directory

@@ -240,7 +240,7 @@ def _clusters(item: pytest.Item) -> list[Any]:
     bases = (base for value in values for base in type(value).__mro__)
     if not any(str(base.__module__).startswith("tracker_raft.") for base in bases):
         return []  # nothing of the package is imported for other tests
-    from tracker_raft.cluster import Cluster
+    from tracker_raft.cluster.local import Cluster
 
     return [value for value in values if isinstance(value, Cluster)]
 

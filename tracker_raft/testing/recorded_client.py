@@ -9,8 +9,8 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from typing import Any, Final
 
-from tracker_raft.client import TrackerClient
 from tracker_raft.client.results import Published
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.config import MachineLimits
 from tracker_raft.errors import (
     Conflict,
@@ -20,23 +20,14 @@ from tracker_raft.errors import (
     Refused,
     Unavailable,
 )
+from tracker_raft.protocol.batches import NewFile
 from tracker_raft.protocol.changes import Place
-from tracker_raft.protocol.commands import (
-    Complete,
-    ContentId,
-    FileRecord,
-    Join,
-    Leave,
-    List,
-    Lookup,
-    NewFile,
-    Operation,
-    Peers,
-    Remove,
-    Tag,
-    Untag,
-    Versions,
-)
+from tracker_raft.protocol.fields import ContentId
+from tracker_raft.protocol.files import List, Lookup, Remove, Versions
+from tracker_raft.protocol.operation import Operation
+from tracker_raft.protocol.records import FileRecord
+from tracker_raft.protocol.retention import Tag, Untag
+from tracker_raft.protocol.swarm import Complete, Join, Leave, Peers
 from tracker_raft.support.arguments import (
     checked,
 )

@@ -25,26 +25,16 @@ from math import inf
 from typing import Any, Final, NamedTuple
 
 from tracker_raft.errors import NotFound
-from tracker_raft.machine import TrackerMachine
+from tracker_raft.machine.tracker_machine import TrackerMachine
+from tracker_raft.protocol.batches import PublishMany
 from tracker_raft.protocol.changes import Place
-from tracker_raft.protocol.commands import (
-    CONTENT_ID_BYTES,
-    Complete,
-    Join,
-    Leave,
-    List,
-    Lookup,
-    OpenSession,
-    Operation,
-    Peers,
-    Publish,
-    PublishMany,
-    Remove,
-    Tag,
-    Untag,
-    Versions,
-)
 from tracker_raft.protocol.entries import pack_entry, pack_operation
+from tracker_raft.protocol.fields import CONTENT_ID_BYTES
+from tracker_raft.protocol.files import List, Lookup, Publish, Remove, Versions
+from tracker_raft.protocol.operation import Operation
+from tracker_raft.protocol.retention import Tag, Untag
+from tracker_raft.protocol.sessions import OpenSession
+from tracker_raft.protocol.swarm import Complete, Join, Leave, Peers
 from tracker_raft.versions import NEWEST, RAISE_VERSION, Features
 
 READS: Final = frozenset({List.op, Lookup.op, Versions.op, Peers.op})

@@ -9,11 +9,11 @@ from contextlib import contextmanager, suppress
 from typing import Final
 from weakref import WeakKeyDictionary
 
-from tracker_raft.client import TrackerClient
 from tracker_raft.client.calls.watch import changes_from
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.transport.outages import reporting_outages
-from tracker_raft.cluster import Cluster
+from tracker_raft.cluster.local import Cluster
 from tracker_raft.errors import Compacted, P2PError
 from tracker_raft.protocol.changes import PUBLISHED, REMOVED, REPLACED, Change, Place
 from tracker_raft.support.system import real_time as time

@@ -8,9 +8,10 @@ from itertools import count
 from types import TracebackType
 from typing import Any, Self
 
-from tracker_raft.client import Reply, TrackerClient
 from tracker_raft.client.features import CONDITIONS_FEATURE, supports
-from tracker_raft.cluster import Cluster
+from tracker_raft.client.tracker_client import TrackerClient
+from tracker_raft.client.transport.call import Reply
+from tracker_raft.cluster.local import Cluster
 from tracker_raft.errors import P2PError, Unsupported
 from tracker_raft.protocol.changes import (
     NOWHERE,
@@ -20,7 +21,8 @@ from tracker_raft.protocol.changes import (
     TAGGED,
     UNTAGGED,
 )
-from tracker_raft.protocol.commands import Level, Operation, QueueWrite
+from tracker_raft.protocol.operation import Level, Operation
+from tracker_raft.protocol.write_queue import QueueWrite
 from tracker_raft.support.arguments import (
     Duration,
     checked_methods,

@@ -52,6 +52,9 @@ that key.
 */}}
 {{- define "p2p.security" -}}
 {{- $root := first . }}{{ $component := index . 1 }}{{ $key := last . }}
+{{- if not (hasKey $root.Values "enabled") }}
+{{- fail "these values are those of a chart before 0.6.0, and would leave the pods unconfined. Upgrade with --reset-then-reuse-values instead of --reuse-values" }}
+{{- end }}
 {{- $all := dict }}
 {{- range $name, $value := get (get $root.Values $component) $key | default dict }}
 {{- if kindIs "invalid" $value }}{{ $_ := unset $all $name }}{{ else }}{{ $_ := set $all $name $value }}{{ end }}

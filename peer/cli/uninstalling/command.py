@@ -169,7 +169,7 @@ def _confirm(as_json: bool) -> None:
 def _remove(found: Survey, look_again: Callable[[], Survey]) -> dict[Path, str]:
     """Stop the agents and trackers, and remove their files. Return each path that could not be
     removed, with the reason."""
-    from tracker_raft.cluster import Cluster
+    from tracker_raft.cluster.local import Cluster
 
     for agent in found.agents:  # before the trackers, so that it can end its lease
         agent.stop()

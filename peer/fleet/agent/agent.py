@@ -29,13 +29,14 @@ from peer.fleet.agent.switch_commands import SwitchCommands
 from peer.fleet.agent.transfers import PeerTransfers
 from peer.fleet.agent.watchdog import Watchdog
 from peer.fleet.agent.workers import Workers
-from peer.fleet.store import ContentStore, Upkeep
 from peer.fleet.store.founding import tie_to_founding
 from peer.fleet.store.layout import StoreLayout
 from peer.fleet.store.local.directory import Readers
 from peer.fleet.store.local.location import advertised
 from peer.fleet.store.reserve_watch import watch_reserve
-from peer.tasks import PathWatch
+from peer.fleet.store.store import ContentStore
+from peer.fleet.store.upkeep import Upkeep
+from peer.tasks.path_watch import PathWatch
 from peer.trackers import Trackers
 from peer.transfer.upload.borrowers import RETURN_S
 from tracker_raft.errors import LocalError

@@ -20,13 +20,13 @@ from peer.fleet.agent.plan import Duty, is_staged
 from peer.support.boundary import BOUNDARY
 from peer.tasks import Scope
 from peer.trackers import Trackers, is_outage
-from tracker_raft.client import Assignments
 from tracker_raft.client.transport.outages import reporting_outages
 from tracker_raft.errors import NotFound, P2PError, Unavailable
-from tracker_raft.fleet.client.results import Assignment, Turn
+from tracker_raft.fleet.client.results import Assignment, Assignments, Turn
+from tracker_raft.fleet.protocol.copies import ready_mark
 from tracker_raft.fleet.protocol.turns import SwitchState
 from tracker_raft.origins.protocol.placed_repos import is_repo
-from tracker_raft.protocol.commands import FileRecord, ready_mark
+from tracker_raft.protocol.records import FileRecord
 
 POLL_S: Final = 30.0
 POLL_MAX_S: Final = 110.0

@@ -21,14 +21,14 @@ from peer.fleet.agent.interfaces import OriginPeer
 from peer.fleet.agent.placed_jobs import OnProgress, PlacedJobs
 from peer.fleet.agent.store_job import StoreJob
 from peer.fleet.agent.wakeups import Wakeups
-from peer.fleet.store import ContentStore
+from peer.fleet.store.store import ContentStore
 from peer.origins.fetching import Read
 from peer.progress import Progress
 from peer.tasks import Cancel, Jobs, Scope, result_of, wait_for
 from peer.transfer.download.downloader import Cancelled
 from peer.transfer.download.request import Resolved
 from tracker_raft.errors import Forbidden, NotFound, P2PError, Refused
-from tracker_raft.protocol.commands import AgentReport
+from tracker_raft.fleet.protocol.agents import AgentReport
 from tracker_raft.support.bounded import drop_oldest
 from tracker_raft.support.output.units import size
 

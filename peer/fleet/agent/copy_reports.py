@@ -26,12 +26,11 @@ from peer.fleet.agent.plan import Check
 from peer.fleet.agent.reports import has_grown, to_report
 from peer.fleet.agent.serving import StoreServing
 from peer.fleet.agent.wakeups import Wakeups
-from peer.fleet.store import ContentStore
+from peer.fleet.store.store import ContentStore
 from peer.tasks import Scope
 from peer.trackers import Trackers
 from tracker_raft.errors import Conflict, LocalError, NotFound, P2PError
-from tracker_raft.fleet.protocol.copies import CONTENTS_MAX
-from tracker_raft.protocol.commands import ready_mark
+from tracker_raft.fleet.protocol.copies import CONTENTS_MAX, ready_mark
 
 LOOK_S: Final = 2.0
 """The loop looks at this interval while a swarm does not list this host."""

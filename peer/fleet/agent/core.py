@@ -28,8 +28,8 @@ from peer.fleet.agent.switches import Switches
 from peer.fleet.agent.switching import Witnesses
 from peer.fleet.agent.tending import Tending
 from peer.fleet.agent.wakeups import Wakeups
-from peer.fleet.store import ContentStore
 from peer.fleet.store.local.journal import Journal
+from peer.fleet.store.store import ContentStore
 from peer.fleet.store.watch import StoreWatch
 from peer.tasks import Scope
 from peer.trackers import Trackers

@@ -21,7 +21,7 @@ from typing import Final, NamedTuple
 
 from peer.fleet.agent.switching import is_same
 from peer.fleet.agent.worker import AWAY_S, Worker
-from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.records import FileRecord
 
 YOUNG_S: Final = 30.0
 CRASHES: Final = 3

@@ -10,15 +10,15 @@ from collections import Counter
 from collections.abc import Callable, Iterable
 from typing import Final
 
-from peer.fleet.store import ContentStore
 from peer.fleet.store.local.bindings import Bindings
 from peer.fleet.store.reasons import name_of, tag_of
-from tracker_raft.client import TrackerClient
+from peer.fleet.store.store import ContentStore
 from tracker_raft.client.decoding import read_reply
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.client.transport.outages import reporting_outages
 from tracker_raft.errors import NotFound, P2PError
-from tracker_raft.protocol.commands import DROPPED_ASKED_MAX, ReadDropped
 from tracker_raft.protocol.reasons import Pressure, Reason, standing
+from tracker_raft.protocol.retention import DROPPED_ASKED_MAX, ReadDropped
 
 LOOK_S: Final = 4.0
 """The pause for each request of a look, while the store changes."""

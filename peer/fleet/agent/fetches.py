@@ -18,8 +18,8 @@ from peer.fleet.agent.guard import TrackerGuard
 from peer.fleet.agent.interfaces import Transfers
 from peer.fleet.agent.serving import StoreServing
 from peer.fleet.agent.store_job import StoreJob
-from peer.fleet.store import ContentStore
 from peer.fleet.store.refusal import NoRoom
+from peer.fleet.store.store import ContentStore
 from peer.progress import Fetched, Progress
 from peer.tasks import Jobs, Scope
 from peer.trackers import Trackers
@@ -28,9 +28,11 @@ from peer.transfer.protocol.replies import checked_record
 from tracker_raft.client.decoding import read_key
 from tracker_raft.errors import NotFound, P2PError
 from tracker_raft.fleet.client.staying import ASK_S, in_the_way, listed, way_to_make_room
+from tracker_raft.fleet.protocol.copies import ReadInherited
 from tracker_raft.fleet.protocol.inherited import inherited_runs
-from tracker_raft.protocol.commands import ContentId, FileRecord, ReadInherited
+from tracker_raft.protocol.fields import ContentId
 from tracker_raft.protocol.reasons import Reason
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.output.units import size
 
 FETCHES_MAX: Final = 64

@@ -10,9 +10,9 @@ from typing import Final
 
 from peer.files.destination import explained
 from peer.fleet.agent.heartbeat import CALL_S, LEASE_S
-from peer.fleet.store import ContentStore
 from peer.fleet.store.disk import DISK, Disk
 from peer.fleet.store.local.holder import HOLDER_NAME, holders_of
+from peer.fleet.store.store import ContentStore
 from peer.trackers import Trackers
 from peer.transfer.announce.other_seeders import PEERS_ASKED
 from tracker_raft.client.features import if_supported
@@ -21,8 +21,9 @@ from tracker_raft.errors import (
     NotFound,
 )
 from tracker_raft.fleet.client.staying import Staying, staying_on, worths_on
-from tracker_raft.protocol.commands import AgentState, FileRecord
+from tracker_raft.fleet.protocol.agents import AgentState
 from tracker_raft.protocol.reasons import Worth, in_order
+from tracker_raft.protocol.records import FileRecord
 
 FORMER_S: Final = 2 * LEASE_S
 """How long the trackers may still count a store's copies under its former peer id too."""

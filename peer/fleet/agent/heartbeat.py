@@ -27,7 +27,8 @@ from tracker_raft.errors import (
     Refused,
 )
 from tracker_raft.fleet.client.results import AgentLease
-from tracker_raft.protocol.commands import FAILURES_MAX, REPORTS_MAX, AgentReport
+from tracker_raft.fleet.protocol.agents import REPORTS_MAX, AgentReport
+from tracker_raft.fleet.protocol.copies import FAILURES_MAX
 from tracker_raft.support.lateness import BEAT_S
 from tracker_raft.support.system.this_machine import host_name
 

@@ -14,12 +14,13 @@ from typing import TYPE_CHECKING, Protocol
 from peer.content.manifest import Manifest
 from peer.files.scan import Scanned
 from peer.progress import Fetched
-from tracker_raft.protocol.commands import AgentReport, FileRecord
+from tracker_raft.fleet.protocol.agents import AgentReport
+from tracker_raft.protocol.records import FileRecord
 
 if TYPE_CHECKING:
     from peer.fleet.agent.fetches import ContentFetch
     from peer.fleet.fetching.host import Host
-    from peer.fleet.store import ContentStore
+    from peer.fleet.store.store import ContentStore
     from peer.origins.fetching import Read
     from peer.tasks import Cancel, Scope
     from peer.trackers import Trackers

@@ -23,7 +23,7 @@ from peer.fleet.agent_socket.location import (
 )
 from peer.fleet.store.disk import DISK
 from tracker_raft.errors import BadRequest, LocalError
-from tracker_raft.protocol.commands import check_peer
+from tracker_raft.protocol.fields import check_peer
 from tracker_raft.settings import NO_AGENT
 from tracker_raft.support.system.locks import holding, is_held_here, try_lock
 from tracker_raft.support.system.own_files import (

@@ -29,13 +29,13 @@ from typing import Final
 from peer.content.manifest import parents_of
 from peer.files.destination import explained
 from peer.fleet.agent.wakeups import Wakeups
-from peer.fleet.store import ContentStore
 from peer.fleet.store.local.bindings import Bindings, bindings_for
 from peer.fleet.store.local.directory import PATHS, Readers, prepare
 from peer.fleet.store.local.link_history import LinkHistory, key_of
 from peer.fleet.store.local.links import VERSIONS, Links, link_of
 from peer.fleet.store.local.trees import inside
 from peer.fleet.store.local.versions import VersionPaths
+from peer.fleet.store.store import ContentStore
 from tracker_raft.errors import (
     BadRequest,
     LocalError,
@@ -44,7 +44,7 @@ from tracker_raft.errors import (
     P2PError,
     Unavailable,
 )
-from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.records import FileRecord
 
 LOOK_S: Final = 2.0
 """:meth:`PlacedPaths.tend` runs at this interval while paths may have changed

@@ -153,7 +153,7 @@ class Running(NamedTuple):
 
 class Unfinished(Protocol):
     """Describes a content of which the store has only a part.
-    :class:`peer.fleet.store.StoredContent` implements it."""
+    :class:`peer.fleet.store.inventory.StoredContent` implements it."""
 
     @property
     def names(self) -> Sequence[str]: ...

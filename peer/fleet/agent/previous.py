@@ -4,7 +4,7 @@
 from __future__ import annotations
 
 from peer.files.scan import Scanned
-from peer.fleet.store import ContentStore
+from peer.fleet.store.store import ContentStore
 
 
 def previous_version(store: ContentStore, name: str) -> Scanned | None:

@@ -16,7 +16,8 @@ from peer.fleet.agent.plan import Duty
 
 
 class StoredName(Protocol):
-    """Describes a content in the store. :class:`peer.fleet.store.StoredContent` implements it."""
+    """Describes a content in the store. :class:`peer.fleet.store.inventory.StoredContent`
+    implements it."""
 
     @property
     def names(self) -> Collection[str]: ...

@@ -50,16 +50,18 @@ from peer.fleet.agent.reports import failure_report, has_grown
 from peer.fleet.agent.serving import StoreServing
 from peer.fleet.agent.switches import Switches, Versions
 from peer.fleet.agent.wakeups import Wakeups
-from peer.fleet.store import ContentStore, Snapshot
+from peer.fleet.store.catalog import Snapshot
+from peer.fleet.store.store import ContentStore
 from peer.support.boundary import BOUNDARY
 from peer.tasks import Scope
 from peer.trackers import Trackers, had_outage, is_outage
 from peer.transfer.download.downloader import NoSource
 from tracker_raft.errors import LocalError, NotFound, P2PError
+from tracker_raft.fleet.protocol.agents import AgentReport
 from tracker_raft.fleet.protocol.failure_codes import FailureCode
 from tracker_raft.origins.protocol.placed_repos import mark_of, no_mirror_for
-from tracker_raft.protocol.commands import AgentReport, FileRecord
 from tracker_raft.protocol.failure_phrases import NO_PEER
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.structs import dataclass
 
 LOOK_S: Final = 2.0

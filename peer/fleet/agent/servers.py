@@ -34,7 +34,7 @@ from peer.fleet.agent.trial import SOAK_S, Trial
 from peer.fleet.agent.worker import AWAY_S, Worker
 from peer.fleet.agent_socket.events import Order
 from tracker_raft.fleet.protocol.presence import Presence, ServerReport, programs_text
-from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.records import FileRecord
 
 GAP_S: Final = 2.0
 """The trackers hear nothing of a shorter gap between two workers."""

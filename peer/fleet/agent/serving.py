@@ -16,7 +16,7 @@ from typing import Final
 from peer.files.scan import Scanned
 from peer.fleet.agent.interfaces import Transfers
 from peer.fleet.agent.wakeups import Wakeups
-from peer.fleet.store import ContentStore
+from peer.fleet.store.store import ContentStore
 from peer.support.boundary import BOUNDARY
 from peer.tasks import Scope
 from peer.tasks.scope import Closing

@@ -7,7 +7,7 @@ import logging
 from typing import Final
 
 from peer.fleet.agent.heartbeat import CALL_S
-from tracker_raft.client import TrackerClient
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.errors import NotFound, P2PError
 from tracker_raft.origins.protocol.hashed_files import MIRROR_NAMESPACE
 

@@ -16,16 +16,16 @@ from peer.fleet.agent.heartbeat import CALL_S, Heartbeat
 from peer.fleet.agent.interfaces import Transfers
 from peer.fleet.agent.reports import failure_report
 from peer.fleet.agent.wakeups import Wakeup
-from peer.fleet.store import ContentStore
+from peer.fleet.store.store import ContentStore
 from peer.fleet.store.under_way import calls_under_way
 from peer.tasks import Scope
 from peer.trackers import Trackers
 from tracker_raft.client.transport.outages import reporting_outages
 from tracker_raft.errors import P2PError
 from tracker_raft.fleet.protocol.agents import AgentReport, FetchState
+from tracker_raft.fleet.protocol.copies import ready_mark
 from tracker_raft.fleet.protocol.failure_codes import FailureCode
 from tracker_raft.origins.protocol.placed_repos import mark_of
-from tracker_raft.protocol.commands import ready_mark
 from tracker_raft.protocol.failure_phrases import DISK_HANGS
 
 LOOK_S: Final = 2.5

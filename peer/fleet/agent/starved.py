@@ -17,7 +17,7 @@ from peer.files.destination import part_path
 from peer.files.leftovers import Relay
 from peer.files.resume import manifest_to_repair
 from peer.fleet.agent.fetches import ContentFetch
-from peer.fleet.store import ContentStore
+from peer.fleet.store.store import ContentStore
 from peer.progress import Spent
 from tracker_raft.errors import P2PError
 from tracker_raft.support.bounded import put_newest

@@ -12,8 +12,8 @@ from typing import Final, NamedTuple, Protocol
 from peer.tasks import Cancel
 from tracker_raft.errors import LocalError
 from tracker_raft.fleet.protocol.presence import NO_WORKERS, ServerReport
-from tracker_raft.protocol.commands import FileRecord
 from tracker_raft.protocol.meta import NO_META
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.structs import dataclass
 
 NO_SERVER: Final = "no server runs on this host"

@@ -22,12 +22,13 @@ from peer.fleet.agent.interfaces import AgentPeer
 from peer.fleet.agent.plan import is_staged
 from peer.fleet.agent.previous import previous_version
 from peer.fleet.agent.starved import StarvedFetches
-from peer.fleet.store import ContentStore
+from peer.fleet.store.store import ContentStore
 from peer.fleet.store.under_way import watched
 from peer.progress import Fetched, Progress
 from peer.transfer.download.downloader import Cancelled, DownloadOptions
 from peer.transfer.download.request import FetchRequest
-from tracker_raft.protocol.commands import ContentId, FileRecord
+from tracker_raft.protocol.fields import ContentId
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.system import real_time as time
 
 READ_ENDS_S = 5.0

@@ -22,7 +22,7 @@ from typing import Final
 from peer.fleet.agent.switch_commands import NO_SERVER, Terms
 from peer.fleet.agent.switching import is_same
 from peer.fleet.agent.worker import AWAY_S, Worker
-from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.records import FileRecord
 
 SOAK_S: Final = 5.0
 """The default soak under a limit."""

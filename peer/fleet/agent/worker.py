@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from peer.fleet.agent_socket.events import Order
-from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.records import FileRecord
 
 AWAY_S: Final = 60.0
 """How long the restart of a server may take."""

@@ -16,7 +16,7 @@ import msgpack
 
 from peer.progress import Fetched, Progress
 from tracker_raft.errors import P2PError
-from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.records import FileRecord
 
 INTERFACE: Final = 1
 """The version number of the agent's socket interface. Increase it when an older program would

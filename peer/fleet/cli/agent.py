@@ -337,7 +337,7 @@ def _run(
     from peer.fleet.agent.ownership import listening, owned
     from peer.fleet.agent.shell_commands import check_commands
     from peer.fleet.agent.signers import with_signers
-    from peer.fleet.store import ContentStore
+    from peer.fleet.store.store import ContentStore
     from peer.gateways.host import HostAgent
     from tracker_raft.client.other_calls import load_all
     from tracker_raft.client.tracker_client import TrackerClient

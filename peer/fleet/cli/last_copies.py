@@ -14,8 +14,8 @@ from peer.fleet.store.layout import StoreLayout
 from peer.fleet.store.local.holder import holders_of
 from peer.transfer.announce.other_seeders import PEERS_ASKED
 from tracker_raft.cli.common import APP, error_text
-from tracker_raft.client import TrackerClient
 from tracker_raft.client.features import if_supported
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.errors import NotFound, P2PError
 from tracker_raft.settings import Settings
 from tracker_raft.support.output.units import first_few

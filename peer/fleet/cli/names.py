@@ -5,12 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Any
 
-from tracker_raft.client import Placement, Release, Rollout, TrackerClient
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.errors import P2PError
 from tracker_raft.fleet.cli.history import release_json
 from tracker_raft.fleet.client.history import Histories, latest_releases
+from tracker_raft.fleet.client.release import Release
+from tracker_raft.fleet.client.results import Placement, Rollout
 from tracker_raft.fleet.protocol.placements import RolloutState
-from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.output.hints import quoted_command
 from tracker_raft.support.output.units import first_few
 

@@ -24,7 +24,6 @@ from peer.fleet.pushing.request import COPIES, COPIES_MAX, default_name, path_of
 from tracker_raft.cli.common import emit_json, given_path, json_option
 from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.cli.value_types import VersionNumber, time_option
-from tracker_raft.client import Rollout, RolloutHost, Undone
 from tracker_raft.errors import BadRequest
 from tracker_raft.fleet.cli.placements import on_option
 from tracker_raft.fleet.cli.rollout import (
@@ -35,10 +34,12 @@ from tracker_raft.fleet.cli.rollout import (
     warn_of_uncounted,
 )
 from tracker_raft.fleet.client.calls.copies import VersionCopies
+from tracker_raft.fleet.client.results import Rollout, RolloutHost, Undone
 from tracker_raft.fleet.client.rollout_wait import Wait
 from tracker_raft.fleet.protocol.placements import RolloutState
-from tracker_raft.protocol.commands import OWN_KEPT_MAX, check_tag
+from tracker_raft.protocol.fields import check_tag
 from tracker_raft.protocol.meta import Metadata
+from tracker_raft.protocol.retention import OWN_KEPT_MAX
 from tracker_raft.support.output.hints import quoted_command
 from tracker_raft.support.output.printing import echo, echo_lines
 from tracker_raft.support.output.units import size

@@ -17,16 +17,18 @@ from peer.fleet.agent_socket.connection import AgentFailed, LocalAgent
 from peer.fleet.agent_socket.location import find_socket
 from peer.fleet.cli.options import default_store, store_option
 from peer.fleet.cli.store_reasons import explained_reasons, reasons_in
-from peer.fleet.store import ContentStore, Snapshot, StoredContent
+from peer.fleet.store.catalog import Snapshot
+from peer.fleet.store.inventory import StoredContent
 from peer.fleet.store.layout import StoreLayout
 from peer.fleet.store.local.bindings import Bindings
 from peer.fleet.store.local.location import find_store
 from peer.fleet.store.local.versions import VersionPaths
 from peer.fleet.store.room import Stays
+from peer.fleet.store.store import ContentStore
 from tracker_raft.cli.common import emit_json, json_option
 from tracker_raft.cli.selection import cluster_meant, settings_given, trackers_option
 from tracker_raft.cli.value_types import Parsed
-from tracker_raft.client import TrackerClient
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.errors import BadRequest, Damaged, LocalError, NotFound
 from tracker_raft.protocol.reasons import Pressure, Reason, standing
 from tracker_raft.support.output.printing import echo, print_table

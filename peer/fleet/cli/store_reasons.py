@@ -7,10 +7,10 @@ from contextlib import suppress
 
 import click
 
-from peer.fleet.store import ContentStore
 from peer.fleet.store.local.holder import holders_of
+from peer.fleet.store.store import ContentStore
 from tracker_raft.cli.selection import cluster_meant
-from tracker_raft.client import TrackerClient
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.errors import P2PError
 from tracker_raft.fleet.client.staying import Staying, staying_on
 from tracker_raft.protocol.reasons import RULES, Reason, in_order

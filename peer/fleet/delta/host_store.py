@@ -74,7 +74,7 @@ class HostStore:
             from peer.fleet.agent_socket.connection import AgentFailed, LocalAgent
             from peer.fleet.agent_socket.location import find_socket
             from peer.fleet.delta import pushed_files
-            from peer.fleet.store import ContentStore
+            from peer.fleet.store.store import ContentStore
         try:
             if (pushed := pushed_files.find(content)) is not None:
                 return pushed if self._may_read(content) else None

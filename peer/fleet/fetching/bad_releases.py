@@ -13,7 +13,8 @@ from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.errors import P2PError
 from tracker_raft.fleet.client.history import latest_releases, warning_about
 from tracker_raft.fleet.protocol.releases import ReleaseState
-from tracker_raft.protocol.commands import FileRecord, Level
+from tracker_raft.protocol.operation import Level
+from tracker_raft.protocol.records import FileRecord
 
 ASK_S: Final = 0.25
 """The time limit for asking whether the fetched version is a bad release. The files are already

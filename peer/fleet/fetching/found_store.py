@@ -9,7 +9,6 @@ from pathlib import Path
 from peer.content.manifest import content_id
 from peer.fleet.agent_socket.health import Sickness, sickness_of
 from peer.fleet.agent_socket.location import sockets_of
-from peer.fleet.store import ContentStore
 from peer.fleet.store.disk import DISK
 from peer.fleet.store.layout import StoreLayout
 from peer.fleet.store.local.bindings import Bindings
@@ -18,8 +17,9 @@ from peer.fleet.store.local.holder import holders_of
 from peer.fleet.store.local.link_history import LinkHistory
 from peer.fleet.store.local.links import link_of
 from peer.fleet.store.local.trees import inside
+from peer.fleet.store.store import ContentStore
 from tracker_raft.errors import LocalError
-from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 

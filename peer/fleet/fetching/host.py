@@ -17,7 +17,7 @@ from peer.fleet.agent_socket.location import connect, sockets_of
 from peer.fleet.store.local.location import find_store
 from peer.trackers import Trackers
 from tracker_raft.errors import BadRequest, LocalError
-from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.settings import NO_AGENT
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system.late_imports import LATE_IMPORT
@@ -26,9 +26,9 @@ if TYPE_CHECKING:
     from peer.fleet.agent_socket.health import Sickness
     from peer.fleet.fetching.found_store import FoundStore
     from peer.fleet.fetching.tracker_silence import TrackerSilence
-    from peer.fleet.store import ContentStore
     from peer.fleet.store.local.bindings import Binding, Bindings
     from peer.fleet.store.local.link_history import LinkHistory
+    from peer.fleet.store.store import ContentStore
 
 ASK_S: Final = 1.0
 """The time limit for each question to the trackers about a link that an ended agent has left."""

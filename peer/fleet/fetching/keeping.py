@@ -13,7 +13,7 @@ from peer.reading.file import VerifiedFile
 from tracker_raft.errors import P2PError
 
 if TYPE_CHECKING:
-    from peer.fleet.store import ContentStore
+    from peer.fleet.store.store import ContentStore
 
 BYTES_MIN: Final = 1 << 20
 """Smaller files stay only with their download, because each stored content has a fixed cost."""

@@ -15,7 +15,7 @@ from typing import Final
 from peer.trackers import Trackers
 from tracker_raft.errors import NotFound, P2PError
 from tracker_raft.fleet.client.results import AgentRecord, Rollout
-from tracker_raft.protocol.commands import AgentState
+from tracker_raft.fleet.protocol.agents import AgentState
 
 RESTART_S: Final = 300.0
 """An agent that has been away for this long is not restarting."""

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from peer.fleet.agent_socket.connection import LocalAgent
     from peer.fleet.fetching.host import Host
     from peer.fleet.fetching.through_agent import AgentFetch
-    from peer.fleet.store import ContentStore
+    from peer.fleet.store.store import ContentStore
     from peer.progress import Fetched
     from peer.reading.file_object import SeekableFile, VersionFile
     from peer.trackers import Trackers

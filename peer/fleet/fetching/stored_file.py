@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 
 from peer.fleet.agent_socket import events
 from peer.fleet.agent_socket.connection import AgentFailed, LocalAgent
-from peer.fleet.store import ContentStore
+from peer.fleet.store.store import ContentStore
 from peer.reading.checked_file import (
     HEALS_MAX,
     DamagedFile,

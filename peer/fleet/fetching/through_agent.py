@@ -23,9 +23,9 @@ from peer.files.scanned import Scanned
 from peer.fleet.agent_socket import events
 from peer.fleet.agent_socket.connection import ENDED, AgentFailed, AgentGaveUp, LocalAgent
 from peer.fleet.fetching.early_copy import EarlyCopy, can_copy_early
-from peer.fleet.store import ContentStore
 from peer.fleet.store.arriving import ArrivingTree
 from peer.fleet.store.copying import copy_out
+from peer.fleet.store.store import ContentStore
 from peer.progress import Fetched, Progress
 from peer.reading.checked_file import HEALS_MAX, DamagedFile, repair, with_repairs
 from peer.tasks import Scope
@@ -42,7 +42,7 @@ from tracker_raft.errors import (
     P2PError,
     Unavailable,
 )
-from tracker_raft.protocol.commands import ContentId
+from tracker_raft.protocol.fields import ContentId
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system.cancel import Cancel
 

@@ -30,7 +30,7 @@ from peer.tasks import Cancel
 from peer.transfer.download.name_watch import RETRY_S
 from tracker_raft.client.transport.outages import NO_ANSWER, Trouble
 from tracker_raft.errors import BadRequest, P2PError
-from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.output.hints import quoted_command
 
 if TYPE_CHECKING:

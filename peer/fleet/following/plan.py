@@ -16,7 +16,7 @@ from enum import Enum, auto
 from typing import NamedTuple
 
 from peer.fleet.agent_socket.events import Order
-from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.records import FileRecord
 
 Version = tuple[int, bytes]
 

@@ -10,7 +10,8 @@ from peer.tasks import Cancel
 from tracker_raft.client.features import is_too_old
 from tracker_raft.client.transport.outages import NO_ANSWER, Outage, Trouble
 from tracker_raft.errors import P2PError, Refused
-from tracker_raft.protocol.commands import FileRecord, ReadProof
+from tracker_raft.fleet.protocol.releases import ReadProof
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system.cancel import interrupted_by
 

@@ -49,7 +49,7 @@ from peer.tasks import Cancel
 from peer.transfer.download.downloader import DownloadOptions
 from peer.transfer.download.request import FetchRequest
 from tracker_raft.errors import LocalError, NotFound, Unavailable
-from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.system import forks
 from tracker_raft.support.system.locks import lock, try_lock
 from tracker_raft.support.system.own_files import make_directories, open_own, write_whole

@@ -30,9 +30,6 @@ Each step is idempotent, so an interrupted push is repeated from its start.
 * :mod:`interfaces`: what a push needs of its peer
 """
 
-from importlib import import_module
-from typing import Any
-
 from peer.fleet.pushing.request import NotPushed, NotRolledOut, Pushed, PushRequest
 from peer.fleet.pushing.run import Push
 

@@ -16,7 +16,7 @@ from peer.fleet.pushing.edits import Files
 from peer.fleet.pushing.request import PushRequest
 from tracker_raft.errors import Conflict
 from tracker_raft.fleet.protocol.jobs import Lineage
-from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.output.hints import quoted_command
 
 

@@ -6,10 +6,11 @@ from contextlib import suppress
 
 from peer.fleet.pushing.request import COPIES, PushRequest
 from peer.fleet.pushing.restarts import takers
-from tracker_raft.client import TrackerClient, VersionCopies
 from tracker_raft.client.calls.arguments import OMITTED
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.errors import NotFound, P2PError
-from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.fleet.client.calls.copies import VersionCopies
+from tracker_raft.protocol.records import FileRecord
 
 
 class BaseCopies:

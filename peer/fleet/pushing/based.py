@@ -34,12 +34,14 @@ from peer.fleet.pushing.unstaged import Unstaged
 from peer.fleet.pushing.withdrawal import Withdrawal
 from peer.support.scratch import scratch_directory
 from peer.transfer.announce.some_files import SomeFiles
-from tracker_raft.client import VersionCopies
 from tracker_raft.errors import BadRequest, Conflict, LimitReached, NotFound, OutcomeUnknown
+from tracker_raft.fleet.client.calls.copies import VersionCopies
 from tracker_raft.fleet.protocol.inherited import inherited_text
+from tracker_raft.fleet.protocol.jobs import BeginJob
 from tracker_raft.fleet.protocol.staging import bases_unsupported, unexpected
 from tracker_raft.protocol.batches import NewFile
-from tracker_raft.protocol.commands import BeginJob, FileRecord, other_files
+from tracker_raft.protocol.files import other_files
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.backoff import backoff_s
 from tracker_raft.support.output.hints import quoted_command
 from tracker_raft.versions import REASONS_SINCE, Features

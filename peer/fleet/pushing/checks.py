@@ -25,8 +25,9 @@ from peer.fleet.pushing.interfaces import PushingPeer
 from peer.fleet.pushing.request import NotPushed, PushRequest
 from peer.fleet.pushing.restarts import expected
 from peer.transfer.announce.sources import emptying, served_manifest
-from tracker_raft.client import AgentRecord, TrackerClient
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.errors import NotFound
+from tracker_raft.fleet.client.results import AgentRecord
 from tracker_raft.fleet.protocol.placements import RolloutState
 from tracker_raft.support.output.units import size
 

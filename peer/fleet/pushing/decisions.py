@@ -20,10 +20,10 @@ from typing import Final, NamedTuple
 from peer.fleet.agent.signers import FIRST_ONLY, SIGNERS_LABEL
 from peer.fleet.pushing.request import NotPushed
 from peer.fleet.pushing.restarts import has_labels, takers
-from tracker_raft.client import AgentRecord, RolloutHost
 from tracker_raft.fleet.client.calls.copies import VersionCopies
 from tracker_raft.fleet.client.crash_loops import CrashLoops, is_moving
 from tracker_raft.fleet.client.old_failures import OldFailures
+from tracker_raft.fleet.client.results import AgentRecord, RolloutHost
 from tracker_raft.fleet.protocol.agents import AgentState
 from tracker_raft.fleet.protocol.failure_codes import FailureCode
 from tracker_raft.fleet.protocol.placements import RolloutState

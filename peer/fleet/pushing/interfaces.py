@@ -9,7 +9,7 @@ from peer.content.manifest import Manifest
 from peer.fetching.sources import Sources
 from peer.trackers import Trackers
 from peer.transfer.download.request import Resolved
-from tracker_raft.client import TrackerClient
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.settings import Settings
 
 

@@ -7,19 +7,15 @@ from contextlib import suppress
 from typing import Final
 
 from peer.fleet.pushing.staged import push_rules
-from tracker_raft.client import RolloutHost, TrackerClient
 from tracker_raft.client.decoding import decode_key, read_key, read_reply
 from tracker_raft.client.features import if_supported
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.errors import NotFound, P2PError, TooFewHosts, Unsupported
+from tracker_raft.fleet.client.results import RolloutHost
 from tracker_raft.fleet.client.staying import in_the_way, listed, staying_on
 from tracker_raft.fleet.protocol.failure_codes import FailureCode
-from tracker_raft.protocol.commands import (
-    OWN_KEPT_MAX,
-    ROOMS_MAX,
-    FileRecord,
-    RetentionOf,
-    SetOwnRetention,
-)
+from tracker_raft.protocol.records import FileRecord
+from tracker_raft.protocol.retention import OWN_KEPT_MAX, ROOMS_MAX, RetentionOf, SetOwnRetention
 from tracker_raft.support.output.units import size
 
 ASK_S: Final = 2.0

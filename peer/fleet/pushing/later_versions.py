@@ -12,9 +12,9 @@ from peer.fleet.pushing.edits import Edits, files_of
 from peer.fleet.pushing.interfaces import PushingPeer
 from peer.trackers import is_outage
 from peer.transfer.download.downloader import Cancelled
-from tracker_raft.client import Rollout
 from tracker_raft.errors import P2PError
-from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.fleet.client.results import Rollout
+from tracker_raft.protocol.records import FileRecord
 
 
 class LaterVersions:

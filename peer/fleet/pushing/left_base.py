@@ -21,12 +21,12 @@ from typing import Any, Final
 
 from peer.files.scan import Scanned
 from peer.fleet.delta import pushed_files
-from peer.fleet.store import ContentStore
 from peer.fleet.store.layout import StoreLayout
+from peer.fleet.store.store import ContentStore
 from peer.tasks import Scope
 from peer.transfer.download.downloader import Cancelled
 from tracker_raft.errors import LocalError, P2PError
-from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system.own_files import is_own_directory
 

@@ -30,7 +30,7 @@ from peer.fleet.pushing.edits import Edits, Files, files_of, first_difference
 from peer.fleet.pushing.request import PushRequest
 from tracker_raft.errors import Conflict
 from tracker_raft.fleet.protocol.jobs import Lineage
-from tracker_raft.protocol.commands import split_reference
+from tracker_raft.protocol.fields import split_reference
 from tracker_raft.support.output.hints import quoted_command
 
 

@@ -17,10 +17,12 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 
-from tracker_raft.client import Release, Rollout, RolloutHost
+from tracker_raft.fleet.client.release import Release
+from tracker_raft.fleet.client.results import Rollout, RolloutHost
 from tracker_raft.fleet.protocol.releases import ReleaseState
 from tracker_raft.fleet.protocol.turns import SwitchState
-from tracker_raft.protocol.commands import FileRecord, split_reference
+from tracker_raft.protocol.fields import split_reference
+from tracker_raft.protocol.records import FileRecord
 
 
 def is_changed_by_commit(

@@ -8,11 +8,11 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 
 from peer.fleet.pushing.decisions import POLL_S
-from tracker_raft.client import TrackerClient
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.errors import Compacted
 from tracker_raft.protocol import changes as kinds
 from tracker_raft.protocol.changes import Change, place_of
-from tracker_raft.protocol.commands import Lookup, WatchChanges
+from tracker_raft.protocol.files import Lookup, WatchChanges
 
 
 def changes_of(client: TrackerClient, name: str, pause: Callable[[float], object]) -> list[Change]:

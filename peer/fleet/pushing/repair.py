@@ -19,12 +19,13 @@ from peer.fleet.pushing.based import BasedRelease
 from peer.fleet.pushing.request import NotPushed, NotRolledOut, Pushed, PushRequest, TakeOut
 from peer.fleet.pushing.withdrawal import Withdrawal
 from peer.transfer.download.downloader import Cancelled
-from tracker_raft.client import Rollout, TrackerClient
 from tracker_raft.client.features import if_supported
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.errors import Conflict, NotFound, P2PError
+from tracker_raft.fleet.client.results import Rollout
 from tracker_raft.fleet.client.rollout_wait import WaitFailure
 from tracker_raft.fleet.protocol.jobs import ReadLineage, Withdraw
-from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.output.escape import shown
 from tracker_raft.support.output.hints import quoted_command
 from tracker_raft.support.output.last_resort import always_heard

@@ -12,19 +12,19 @@ from peer.content.manifest import Manifest
 from peer.files.scan import share_name
 from peer.files.selection import Selection
 from peer.fleet.pushing.edits import Edits
-from tracker_raft.client import Rollout, RolloutHost, Undone
 from tracker_raft.errors import BadRequest, P2PError
+from tracker_raft.fleet.client.results import Rollout, RolloutHost, Undone
 from tracker_raft.fleet.client.rollout_wait import RolloutFailed, WaitFailure
-from tracker_raft.protocol.commands import (
-    OWN_KEPT_MAX,
-    FileRecord,
+from tracker_raft.protocol.fields import (
+    VERSION_MAX,
     check_int,
     check_new_name,
     check_tag,
     split_reference,
 )
-from tracker_raft.protocol.fields import VERSION_MAX
 from tracker_raft.protocol.meta import Meta, given_meta
+from tracker_raft.protocol.records import FileRecord
+from tracker_raft.protocol.retention import OWN_KEPT_MAX
 from tracker_raft.support.as_json import AsJson
 from tracker_raft.support.structs import dataclass
 from tracker_raft.support.values import labels_of

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Sequence
 from enum import Enum, auto
 from typing import Final
 
-from tracker_raft.client import AgentRecord
+from tracker_raft.fleet.client.results import AgentRecord
 from tracker_raft.fleet.protocol.agents import HOST_LABEL, AgentState
 from tracker_raft.support.values import labels_of
 

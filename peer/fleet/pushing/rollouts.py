@@ -7,10 +7,11 @@ from contextlib import suppress
 from difflib import get_close_matches
 
 from peer.fleet.pushing.request import NotPushed, PushRequest
-from tracker_raft.client import TrackerClient
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.errors import P2PError
 from tracker_raft.fleet.client.results import Rollout
-from tracker_raft.protocol.commands import FileRecord, split_reference
+from tracker_raft.protocol.fields import split_reference
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.output.hints import quoted_command
 from tracker_raft.support.output.units import first_few
 

@@ -65,7 +65,6 @@ from peer.transfer.announce.publishing import check_holds, version_meant
 from peer.transfer.announce.sources import listed_beside
 from peer.transfer.download import time_limits
 from peer.transfer.download.downloader import Cancelled
-from tracker_raft.client import AgentRecord, Rollout, Undone
 from tracker_raft.client.features import if_supported, supports
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.transport.outages import Trouble
@@ -80,10 +79,13 @@ from tracker_raft.errors import (
 )
 from tracker_raft.fleet.client.absences import lost_servers
 from tracker_raft.fleet.client.calls.copies import COPIES_FEATURE, VersionCopies
+from tracker_raft.fleet.client.results import AgentRecord, Rollout, Undone
 from tracker_raft.fleet.client.rollout_wait import RolloutFailed, WaitFailure
 from tracker_raft.fleet.client.waiting import OUTAGE_S, Waiter, is_unreachable, note_outage
 from tracker_raft.fleet.protocol.placements import RolloutState
-from tracker_raft.protocol.commands import VERSIONS_KEPT_MAX, FileRecord, NewFile, Tag
+from tracker_raft.protocol.batches import NewFile
+from tracker_raft.protocol.records import FileRecord
+from tracker_raft.protocol.retention import VERSIONS_KEPT_MAX, Tag
 from tracker_raft.protocol.wide_tags import check_tags_allowed
 from tracker_raft.support.output.escape import shown
 from tracker_raft.support.output.hints import quoted_command

@@ -9,8 +9,8 @@ from typing import Any, Final, NamedTuple
 
 from peer.fleet.pushing.decisions import REPEAT, renewal_s
 from peer.fleet.pushing.request import COPIES, PushRequest
-from tracker_raft.client import TrackerClient
 from tracker_raft.client.features import if_supported
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.errors import (
     Conflict,
     NotFound,
@@ -22,7 +22,8 @@ from tracker_raft.errors import (
 from tracker_raft.fleet.client.calls.copies import VersionCopies
 from tracker_raft.fleet.client.calls.staging import Staged
 from tracker_raft.fleet.protocol.staging import CheckPush, bases_unsupported, unexpected
-from tracker_raft.protocol.commands import FileRecord, NewFile
+from tracker_raft.protocol.batches import NewFile
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.versions import BASES_SINCE
 
 ASK_S: Final = 5.0

@@ -17,7 +17,8 @@ from tracker_raft.errors import NotFound, P2PError
 from tracker_raft.fleet.protocol.jobs import Lineage, ReadLineage
 from tracker_raft.fleet.protocol.staging import SPARED_MAX
 from tracker_raft.protocol.changes import Change
-from tracker_raft.protocol.commands import VERSION_MAX, FileRecord
+from tracker_raft.protocol.fields import VERSION_MAX
+from tracker_raft.protocol.records import FileRecord
 
 WARNING_S: Final = 5.0
 """The longest wait for a manifest without which the job can go on."""

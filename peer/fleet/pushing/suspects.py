@@ -17,7 +17,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 
 from peer.fleet.pushing.edits import Edits, Entry
-from tracker_raft.client import Release
+from tracker_raft.fleet.client.release import Release
 from tracker_raft.fleet.protocol.releases import ReleaseState
 
 Entries = Mapping[str, Entry]

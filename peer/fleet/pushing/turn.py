@@ -11,9 +11,10 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Final
 
-from tracker_raft.client import TrackerClient
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.errors import LocalError, P2PError
-from tracker_raft.protocol.commands import INTEGER_MAX, QueueJob
+from tracker_raft.protocol.write_queue import QueueJob
+from tracker_raft.support.checks import INTEGER_MAX
 from tracker_raft.support.system.cancel import interrupted_by
 
 ASK_S: Final = 5.0

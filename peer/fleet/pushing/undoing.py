@@ -15,13 +15,16 @@ from peer.fleet.pushing import ownership
 from peer.fleet.pushing.request import PushRequest
 from peer.fleet.pushing.withdrawal import Withdrawal
 from peer.transfer.download.downloader import Cancelled
-from tracker_raft.client import Release, Rollout, TrackerClient, Undone
 from tracker_raft.client.features import if_supported
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.errors import Conflict, Contended, NotFound, OutcomeUnknown, P2PError, Unsupported
 from tracker_raft.fleet.client.calls.steering import cluster_version
+from tracker_raft.fleet.client.release import Release
+from tracker_raft.fleet.client.results import Rollout, Undone
 from tracker_raft.fleet.client.undo import described, has_completed
 from tracker_raft.fleet.protocol.jobs import ReadLineage, Withdraw
-from tracker_raft.protocol.commands import FileRecord, split_reference
+from tracker_raft.protocol.fields import split_reference
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.output.hints import quoted_command
 from tracker_raft.versions import ROLLOUTS_SINCE, SOFTWARE_SINCE
 

@@ -7,11 +7,13 @@ from typing import Final
 
 from peer.fleet.pushing.keeping import set_after_push, widen_retention
 from peer.fleet.pushing.request import COPIES, PushRequest
-from tracker_raft.client import TrackerClient
 from tracker_raft.client.calls.arguments import OMITTED
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.errors import Conflict
 from tracker_raft.fleet.client.calls.copies import VersionCopies
-from tracker_raft.protocol.commands import VERSIONS_KEPT_MAX, FileRecord, NewFile
+from tracker_raft.protocol.batches import NewFile
+from tracker_raft.protocol.records import FileRecord
+from tracker_raft.protocol.retention import VERSIONS_KEPT_MAX
 
 ASK_S: Final = 5.0
 

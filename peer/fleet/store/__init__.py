@@ -47,23 +47,3 @@ Modules, in reading order
 8. :mod:`.local` gives programs stable paths to stored versions, without a tracker or the agent.
    :mod:`.lending` records who may still read them.
 """
-
-from typing import TYPE_CHECKING
-
-from tracker_raft.support import exports
-
-if TYPE_CHECKING:
-    from peer.fleet.store.catalog import Snapshot as Snapshot
-    from peer.fleet.store.inventory import StoredContent as StoredContent
-    from peer.fleet.store.store import ContentStore as ContentStore
-    from peer.fleet.store.upkeep import Upkeep as Upkeep
-else:  # every peer looks for a store, and most find none
-    __getattr__, __dir__, __all__ = exports.attach(
-        __name__,
-        {
-            "catalog": "Snapshot",
-            "inventory": "StoredContent",
-            "store": "ContentStore",
-            "upkeep": "Upkeep",
-        },
-    )

@@ -33,8 +33,8 @@ Inherited = Callable[[], Sequence[range]]
 class Arrivals:
     """Reserves room for incoming contents, and stores them once they are complete.
 
-    Any thread may call the methods, which :class:`~peer.fleet.store.ContentStore` describes. They
-    raise :class:`OSError` and :class:`LocalError`.
+    Any thread may call the methods, which :class:`~peer.fleet.store.store.ContentStore` describes.
+    They raise :class:`OSError` and :class:`LocalError`.
     """
 
     def __init__(

@@ -42,7 +42,8 @@ class Known:
 
 @dataclass(frozen=True, slots=True)
 class Snapshot:
-    """The contents that a store held at one :meth:`~peer.fleet.store.ContentStore.revision`."""
+    """The contents that a store held at one
+    :meth:`~peer.fleet.store.store.ContentStore.revision`."""
 
     revision: int
     stored: Mapping[bytes, StoredContent]

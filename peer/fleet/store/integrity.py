@@ -50,7 +50,7 @@ class Integrity:
 
     def find(self, content: bytes) -> Scanned | None:
         """Return the files of a stored content after hashing any that are in doubt, or None if it
-        is not whole. See :meth:`~peer.fleet.store.ContentStore.find`."""
+        is not whole. See :meth:`~peer.fleet.store.store.ContentStore.find`."""
         entry = self._layout.stored(content)
         if not entry.exists():
             return None
@@ -80,7 +80,7 @@ class Integrity:
         progress: Progress = _ignore,
     ) -> list[str]:
         """Hash a content again, and return the paths of its damaged files. See
-        :meth:`~peer.fleet.store.ContentStore.verify`."""
+        :meth:`~peer.fleet.store.store.ContentStore.verify`."""
         stop, throttle, damaged = stop or threading.Event(), Throttle(bytes_s), list[str]()
         with closing(self.verifying(entry, damaged, resume=resume)) as counts:
             for count in counts:
@@ -94,7 +94,7 @@ class Integrity:
         self, entry: ContentDirectory, damaged: list[str], *, resume: bool
     ) -> Generator[int]:
         """Hash a content in steps that yield byte counts, and append the paths of bad files to
-        ``damaged``. See :meth:`~peer.fleet.store.ContentStore.verifying`."""
+        ``damaged``. See :meth:`~peer.fleet.store.store.ContentStore.verifying`."""
         found = self._inventory.manifest(entry)
         if found is None:
             self._changes.take_out({}, entry.content)
@@ -138,7 +138,7 @@ class Integrity:
 
     def check(self, files: Iterable[PublishedFile], progress: Progress = _ignore) -> bool:
         """Hash these stored files, set the damaged ones aside, and return whether all are intact.
-        See :meth:`~peer.fleet.store.ContentStore.check`."""
+        See :meth:`~peer.fleet.store.store.ContentStore.check`."""
         return not self._set_damaged_aside(files, progress)
 
     def _set_damaged_aside(self, files: Iterable[PublishedFile], progress: Progress) -> set[bytes]:

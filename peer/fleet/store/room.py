@@ -81,7 +81,7 @@ class Stays(StrEnum):
 
 
 class Collected(NamedTuple):
-    """The result of a garbage collection (:meth:`~peer.fleet.store.ContentStore.collect`)."""
+    """The result of a garbage collection (:meth:`~peer.fleet.store.store.ContentStore.collect`)."""
 
     freed_bytes: int
     staying: Mapping[bytes, Stays]
@@ -427,7 +427,7 @@ class Room:
 
     def collect(self, limit_bytes: int | None) -> Collected:
         """Collect the store's garbage, and evict down to ``limit_bytes``. See
-        :meth:`~peer.fleet.store.ContentStore.collect`."""
+        :meth:`~peer.fleet.store.store.ContentStore.collect`."""
         before = self._changes.freed_bytes
         self._catalog.forget()
         held = self._look(self._holdings()).values()

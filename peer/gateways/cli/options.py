@@ -12,7 +12,7 @@ from peer.gateways.s3.options import DEFAULT_BIND, S3Options
 from peer.transfer.announce.place import parse_bind
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest
-from tracker_raft.protocol.commands import check_name
+from tracker_raft.protocol.fields import check_name
 from tracker_raft.support.system.streams import as_text
 
 

@@ -22,7 +22,8 @@ from peer.node import Peer, opener_of
 from peer.origins.source import first_bound
 from peer.transfer.download.request import Resolved
 from tracker_raft.errors import BadRequest, NotFound, P2PError
-from tracker_raft.protocol.commands import FileRecord, parse_content_hex
+from tracker_raft.protocol.fields import parse_content_hex
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.bounded import drop_oldest
 from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system import real_time as time

@@ -14,7 +14,7 @@ from typing import Final
 
 from peer.fleet.agent.stalls import BUSY_BYTES
 from peer.fleet.agent_socket.health import HANGS_STATUS, ROUTE, Sickness
-from peer.fleet.store import ContentStore
+from peer.fleet.store.store import ContentStore
 from peer.tasks import Scope
 from tracker_raft.support.http.connection import HttpConnection
 from tracker_raft.support.http.messages import Request, Response, said

@@ -34,7 +34,7 @@ from peer.content.manifest import Manifest
 from peer.fleet.agent.bound import BoundNames, BoundRead
 from peer.fleet.agent.fetches import Fetches
 from peer.fleet.agent_socket import events
-from peer.fleet.store import ContentStore
+from peer.fleet.store.store import ContentStore
 from peer.gateways.access import Access
 from peer.gateways.http.bound import BoundFiles
 from peer.gateways.http.responses import BYTES, Responder, Unread, held_back, refusal, unmet
@@ -46,7 +46,7 @@ from peer.reading.index import listing_of
 from peer.tasks import Scope, result_of
 from peer.transfer.download.request import Resolved
 from tracker_raft.errors import BadRequest, Forbidden, NotFound, P2PError, Unavailable, Unsupported
-from tracker_raft.protocol.commands import parse_content_hex
+from tracker_raft.protocol.fields import parse_content_hex
 from tracker_raft.support.http.connection import HttpConnection
 from tracker_raft.support.http.messages import EVENTS, JSON, Request, Response, said
 from tracker_raft.support.http.streams import event

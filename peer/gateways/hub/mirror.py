@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 
 from peer.files.scan import Scanned
 from peer.fleet.agent.fetches import Fetches
-from peer.fleet.store import ContentStore
+from peer.fleet.store.store import ContentStore
 from peer.gateways.access import Access, local_address
 from peer.gateways.http.responses import Responder
 from peer.gateways.hub.api import LIMITS, HubApi

@@ -20,7 +20,7 @@ from peer.gateways.reader import AgentReader
 from peer.node import Peer
 from peer.transfer.download.request import Resolved
 from tracker_raft.errors import BadRequest, NotFound, P2PError, Refused, Unavailable
-from tracker_raft.protocol.commands import check_name
+from tracker_raft.protocol.fields import check_name
 from tracker_raft.support.output.hints import quoted_command
 from tracker_raft.support.structs import dataclass
 

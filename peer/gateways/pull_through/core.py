@@ -15,8 +15,9 @@ from collections.abc import Callable
 from peer.fetching.fetcher import Fetcher
 from peer.files.destination import explained
 from peer.fleet.agent.serving import StoreServing
-from peer.fleet.store import ContentStore, Upkeep
 from peer.fleet.store.reserve_watch import watch_reserve
+from peer.fleet.store.store import ContentStore
+from peer.fleet.store.upkeep import Upkeep
 from peer.gateways.pull_through.answers import Answers
 from peer.gateways.pull_through.files import BlobFiles
 from peer.gateways.pull_through.meter import UseReports

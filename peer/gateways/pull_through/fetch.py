@@ -25,7 +25,7 @@ from peer.files.destination import explained, part_path
 from peer.files.scan import Scanned
 from peer.fleet.agent.drafts import adopt_draft, drop_draft
 from peer.fleet.agent.store_job import StoreJob
-from peer.fleet.store import ContentStore
+from peer.fleet.store.store import ContentStore
 from peer.gateways.pull_through.blob import Blob, Key, WrongBytes, is_of_registry
 from peer.gateways.pull_through.meter import Meter
 from peer.gateways.pull_through.questions import Recent
@@ -40,7 +40,6 @@ from peer.tasks import Cancel, Scope, interrupted_by, wait_for
 from peer.trackers import Trackers
 from peer.transfer.download.downloader import Cancelled, Download, DownloadOptions
 from peer.transfer.download.request import FetchRequest
-from tracker_raft.client import OriginState
 from tracker_raft.client.features import if_supported
 from tracker_raft.errors import (
     BadRequest,
@@ -48,9 +47,10 @@ from tracker_raft.errors import (
     P2PError,
     Unavailable,
 )
+from tracker_raft.origins.client import OriginState
 from tracker_raft.origins.protocol.hashed_files import hashed_name, version_of
 from tracker_raft.origins.protocol.operations import BindStream
-from tracker_raft.protocol.commands import Level
+from tracker_raft.protocol.operation import Level
 
 LINGER_S: Final = 60.0
 """A fetch goes on for this long without a caller: clients come back after a time-out."""

@@ -22,7 +22,7 @@ from peer.content.manifest import content_id
 from peer.fetching.fetcher import Fetcher
 from peer.files.scan import Scanned
 from peer.fleet.agent.serving import StoreServing
-from peer.fleet.store import ContentStore
+from peer.fleet.store.store import ContentStore
 from peer.gateways.pull_through.blob import Blob, Key, WrongBytes, is_of_registry, key_named
 from peer.gateways.pull_through.bodies import stored_file
 from peer.gateways.pull_through.fetch import LINGER_S, FileFetch, draft_for
@@ -33,11 +33,11 @@ from peer.origins.files import OriginError, OriginRefused
 from peer.origins.lingering import Lingering, ServedDraft
 from peer.tasks import Jobs, Scope, Slots, wait_for
 from peer.transfer.download.downloader import Cancelled
-from tracker_raft.client import OriginState
 from tracker_raft.config import MIB
 from tracker_raft.errors import NotFound, P2PError, Refused
+from tracker_raft.origins.client import OriginState
 from tracker_raft.origins.protocol.hashed_files import hashed_name
-from tracker_raft.protocol.commands import Level
+from tracker_raft.protocol.operation import Level
 from tracker_raft.support.output.units import size
 
 LARGE_BYTES: Final = 64 * MIB

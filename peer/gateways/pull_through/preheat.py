@@ -16,8 +16,8 @@ from typing import Final, NamedTuple
 from peer.fleet.agent.placed_jobs import OnProgress, PlacedJobs
 from peer.fleet.agent.reports import failure_report
 from peer.fleet.agent.wakeups import Wakeups
-from peer.fleet.store import ContentStore
 from peer.fleet.store.refusal import NoRoom
+from peer.fleet.store.store import ContentStore
 from peer.gateways.pull_through.blob import Blob
 from peer.gateways.pull_through.fetch import FileFetch
 from peer.gateways.pull_through.files import BlobFiles

@@ -27,8 +27,8 @@ from peer.trackers import Trackers
 from peer.transfer.download.downloader import NoSource
 from peer.transfer.download.request import Resolved
 from tracker_raft.errors import BadRequest, Forbidden, NotFound, Unavailable
-from tracker_raft.protocol.commands import FileRecord, parse_content_hex
-from tracker_raft.protocol.fields import NAME_BYTES_MAX, check_text
+from tracker_raft.protocol.fields import NAME_BYTES_MAX, check_text, parse_content_hex
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.checks import is_plain_path
 
 _LAST: Final = "\U0010ffff"

@@ -32,7 +32,7 @@ from tracker_raft.errors import (
     NotTrusted,
     P2PError,
 )
-from tracker_raft.protocol.commands import parse_content_hex
+from tracker_raft.protocol.fields import parse_content_hex
 from tracker_raft.support.http.messages import Request, Response
 from tracker_raft.support.http.port import DATA, RECEIVE_BYTES
 

@@ -10,7 +10,7 @@ from peer.tasks import Scope
 from peer.trackers import Trackers
 from peer.transfer.download.downloader import DownloadOptions, NoSource
 from peer.transfer.download.request import FetchRequest
-from tracker_raft.protocol.commands import Level
+from tracker_raft.protocol.operation import Level
 
 STALL_S: Final = 5.0
 """How long a listing waits for a manifest whose peers send nothing."""

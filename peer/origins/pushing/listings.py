@@ -14,10 +14,10 @@ from typing import Final
 from peer.fleet.delta import pushed_files
 from peer.origins.files import OriginFile
 from peer.origins.pushing.unchanged import marks_of
-from tracker_raft.client import TrackerClient
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.errors import P2PError
 from tracker_raft.origins.protocol.operations import MARK_BYTES, MARKS_MAX, KeepListing, ReadListing
-from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.records import FileRecord
 
 TRACKERS_S: Final = 10.0
 

@@ -12,8 +12,9 @@ from peer.fleet.pushing.request import Pushed
 from peer.fleet.pushing.run import Push
 from peer.origins.relay import Relay
 from peer.support.scratch import scratch_directory
-from tracker_raft.client import VersionCopies
-from tracker_raft.protocol.commands import FileRecord, NewFile
+from tracker_raft.fleet.client.calls.copies import VersionCopies
+from tracker_raft.protocol.batches import NewFile
+from tracker_raft.protocol.records import FileRecord
 
 
 class RelayedPush(Push):

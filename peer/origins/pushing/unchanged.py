@@ -19,8 +19,8 @@ from peer.origins.draft import draft_of, listing_id
 from peer.origins.files import OriginFile
 from peer.origins.sameness import identity
 from tracker_raft.origins.protocol.operations import MARK_BYTES
-from tracker_raft.protocol.commands import FileRecord
 from tracker_raft.protocol.meta import origin_note
+from tracker_raft.protocol.records import FileRecord
 
 
 def marks_of(url: str, content: bytes, files: Sequence[OriginFile], count: int) -> bytes:

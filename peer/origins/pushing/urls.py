@@ -61,7 +61,6 @@ from peer.support.throttle import Throttle
 from peer.tasks import Cancel, Scope
 from peer.tasks.foreign import call_aside, interrupted_after
 from peer.transfer.download.downloader import Cancelled
-from tracker_raft.client import VersionCopies
 from tracker_raft.client.features import if_supported
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.errors import (
@@ -72,11 +71,13 @@ from tracker_raft.errors import (
     NotTrusted,
     P2PError,
 )
+from tracker_raft.fleet.client.calls.copies import VersionCopies
 from tracker_raft.fleet.client.waiting import Waiter
 from tracker_raft.origins.protocol.image_names import names_a_registry
 from tracker_raft.origins.protocol.operations import READERS, check_new_url
-from tracker_raft.protocol.commands import FileRecord, NewFile
+from tracker_raft.protocol.batches import NewFile
 from tracker_raft.protocol.meta import ORIGIN_KEY, Meta, origin_note, with_origin
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.as_json import AsJson
 from tracker_raft.support.output.units import size
 from tracker_raft.support.system.cancel import interrupting

@@ -21,7 +21,8 @@ from tracker_raft.client.decoding import read_key
 from tracker_raft.client.transport.outages import NO_ANSWER
 from tracker_raft.config import Address
 from tracker_raft.errors import NotFound, P2PError, UnknownOperation
-from tracker_raft.protocol.commands import Level, Peers
+from tracker_raft.protocol.operation import Level
+from tracker_raft.protocol.swarm import Peers
 from tracker_raft.support.awaiting import Polls
 from tracker_raft.support.system import real_time as time
 

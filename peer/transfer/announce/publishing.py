@@ -22,19 +22,18 @@ from tracker_raft.client.calls.conditions import require_conditions
 from tracker_raft.client.calls.publishing import publish_if
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest, Conflict, NotFound, P2PError
-from tracker_raft.protocol.commands import (
+from tracker_raft.protocol.batches import NewFile
+from tracker_raft.protocol.fields import (
     VERSION_MAX,
     ContentId,
-    FileRecord,
-    NewFile,
-    Publish,
     check_int,
     check_new_name,
     check_tag,
-    other_files,
     split_reference,
 )
+from tracker_raft.protocol.files import Publish, other_files
 from tracker_raft.protocol.meta import given_meta, meta_text
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.awaiting import AsyncClosing
 from tracker_raft.support.structs import dataclass
 

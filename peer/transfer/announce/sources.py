@@ -16,8 +16,8 @@ from peer.files.offered import has_files, reviewed
 from peer.files.selection import Selection
 from peer.trackers import Trackers
 from tracker_raft.errors import Conflict, NotFound, P2PError
-from tracker_raft.protocol.commands import FileRecord
 from tracker_raft.protocol.meta import given_meta
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.output.units import first_few, size
 
 MANIFEST_S: Final = 5.0

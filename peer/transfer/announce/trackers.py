@@ -11,7 +11,7 @@ from peer.transfer.download.interfaces import SomePeers
 from peer.transfer.protocol.replies import checked_peers
 from tracker_raft.errors import NotFound
 from tracker_raft.identity.tickets import Tickets
-from tracker_raft.protocol.commands import PeerRecord
+from tracker_raft.protocol.records import PeerRecord
 
 MAY_READ_S = 2.0
 SKIP_MAX = 2**31

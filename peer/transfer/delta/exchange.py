@@ -14,7 +14,7 @@ from peer.transfer.delta.receiving import DeltaReceiver
 from peer.transfer.delta.trend import Change, Trend
 from peer.transfer.protocol.messages import PARTS_MAX, GetDelta, Result
 from tracker_raft.errors import BadRequest
-from tracker_raft.protocol.commands import check_int
+from tracker_raft.protocol.fields import check_int
 
 
 class RunDelta(NamedTuple):

@@ -29,7 +29,8 @@ from peer.transfer.protocol.messages import GetManifest, Greeting, Have, ShowTic
 from peer.transfer.swarm.lending import Loan
 from peer.transfer.swarm.rates import distance
 from tracker_raft.errors import BadRequest, NotFound
-from tracker_raft.protocol.commands import Operation, PeerRecord
+from tracker_raft.protocol.operation import Operation
+from tracker_raft.protocol.records import PeerRecord
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system import syscalls
 from tracker_raft.support.system.late_imports import LATE_IMPORT

@@ -28,7 +28,7 @@ from peer.transfer.swarm.need import Need
 from peer.transfer.swarm.reach import not_to_be_dialled
 from tracker_raft.config import Address
 from tracker_raft.errors import LocalError, P2PError
-from tracker_raft.protocol.commands import PeerRecord
+from tracker_raft.protocol.records import PeerRecord
 from tracker_raft.support.system import forks
 from tracker_raft.support.system import real_time as time
 

@@ -75,7 +75,8 @@ from peer.transfer.swarm.scheduler import Swarm
 from peer.transfer.swarm.zone_order import NO_SELECTION, selection_of
 from tracker_raft.errors import BadRequest, Busy, P2PError, Unavailable
 from tracker_raft.protocol import failure_phrases
-from tracker_raft.protocol.commands import ContentId, PeerRecord
+from tracker_raft.protocol.fields import ContentId
+from tracker_raft.protocol.records import PeerRecord
 from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system.late_imports import LATE_IMPORT

@@ -10,7 +10,7 @@ from peer.content.ranges import Ranges
 from peer.files.shared_files import Content
 from peer.files.store import PieceFiles
 from peer.transfer.protocol.channel import Channel
-from tracker_raft.protocol.commands import PeerRecord
+from tracker_raft.protocol.records import PeerRecord
 from tracker_raft.support.structs import dataclass
 
 if TYPE_CHECKING:

@@ -21,7 +21,7 @@ from peer.transfer.protocol.channel import Channel
 from peer.transfer.swarm.known_peers import INVITE_S
 from tracker_raft.client.features import is_too_old
 from tracker_raft.errors import P2PError
-from tracker_raft.protocol.commands import TOKEN_BYTES
+from tracker_raft.protocol.swarm import TOKEN_BYTES
 
 _log = logging.getLogger(__name__)
 

@@ -17,12 +17,13 @@ from contextlib import ExitStack, suppress
 
 from peer.progress import Progress
 from peer.tasks import Cancel
-from tracker_raft.client import TrackerClient, Watch
-from tracker_raft.client.calls.watch import QUIET_WAIT_S, changes_from, relax_deadline
+from tracker_raft.client.calls.watch import QUIET_WAIT_S, Watch, changes_from, relax_deadline
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.errors import BadRequest, Compacted, NotFound
 from tracker_raft.protocol.changes import Change, Place
-from tracker_raft.protocol.commands import FileRecord, split_reference
+from tracker_raft.protocol.fields import split_reference
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.system import real_time as time
 
 LOOK_S = 300.0

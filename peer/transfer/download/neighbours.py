@@ -25,7 +25,7 @@ from peer.transfer.protocol.channel import shut
 from peer.transfer.protocol.connection import is_this_machine
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest, P2PError
-from tracker_raft.protocol.commands import PeerRecord
+from tracker_raft.protocol.records import PeerRecord
 from tracker_raft.support.net.dialling import is_number
 from tracker_raft.support.system import forks
 from tracker_raft.support.system import real_time as time

@@ -17,7 +17,7 @@ from peer.transfer.download.inviting import Inviter
 from peer.transfer.download.pool import PeerPool
 from peer.transfer.protocol.channel import Channel
 from tracker_raft.errors import P2PError
-from tracker_raft.protocol.commands import PeerRecord
+from tracker_raft.protocol.records import PeerRecord
 from tracker_raft.support.system import real_time as time
 
 if TYPE_CHECKING:

@@ -22,7 +22,7 @@ from peer.transfer.download.peer_table import Outlook
 from peer.transfer.download.task import Task
 from peer.transfer.swarm.budget import ANSWER_S
 from tracker_raft.errors import P2PError
-from tracker_raft.protocol.commands import PeerRecord
+from tracker_raft.protocol.records import PeerRecord
 from tracker_raft.support.backoff import backoff_s
 
 SERVED_INTERVALS = 4

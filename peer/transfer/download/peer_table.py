@@ -21,7 +21,8 @@ from peer.transfer.swarm.places import FEW_PEERS, Load, Places, split
 from peer.transfer.swarm.reach import Dials
 from peer.transfer.swarm.scheduler import Swarm
 from peer.transfer.swarm.zone_order import ZoneOrder
-from tracker_raft.protocol.commands import INVITED_MAX, PeerRecord
+from tracker_raft.protocol.records import PeerRecord
+from tracker_raft.protocol.swarm import INVITED_MAX
 from tracker_raft.support.address import Address, is_loopback
 
 DIALLED_MAX = 64

@@ -34,7 +34,7 @@ from peer.transfer.swarm.decisions import (
 )
 from peer.transfer.swarm.rates import BATCH_BYTES_MAX
 from tracker_raft.errors import BadRequest, Busy
-from tracker_raft.protocol.commands import PeerRecord
+from tracker_raft.protocol.records import PeerRecord
 from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system import syscalls

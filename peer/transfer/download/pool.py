@@ -27,7 +27,7 @@ from peer.transfer.swarm.budget import Budget
 from peer.transfer.swarm.lending import CONNECTIONS_MAX, IDLE_MAX, IDLE_S, Lender, Loan, LoanState
 from tracker_raft.config import Address
 from tracker_raft.errors import P2PError
-from tracker_raft.protocol.commands import PeerRecord
+from tracker_raft.protocol.records import PeerRecord
 from tracker_raft.support.system import descriptors
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system.late_imports import LATE_IMPORT

@@ -14,7 +14,7 @@ from peer.transfer.download.downloader import Download, DownloadOptions
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.trust.decision import signers_of
 from tracker_raft.errors import BadRequest
-from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.arguments import Duration, in_seconds
 from tracker_raft.support.as_json import AsJson
 from tracker_raft.support.structs import dataclass

@@ -15,7 +15,7 @@ from peer.transfer.download.pool import PeerPool
 from peer.transfer.protocol.tls import PeerTls
 from peer.transfer.swarm.scheduler import Swarm
 from tracker_raft.errors import P2PError
-from tracker_raft.protocol.commands import PeerRecord
+from tracker_raft.protocol.records import PeerRecord
 
 if TYPE_CHECKING:
     from peer.transfer.delta.receiving import DeltaReceiver

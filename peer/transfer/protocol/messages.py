@@ -37,18 +37,11 @@ from tracker_raft.errors import (
     from_wire,
 )
 from tracker_raft.protocol import wire
-from tracker_raft.protocol.commands import (
-    INTEGER_MAX,
-    LABEL_BYTES_MAX,
-    Operation,
-    PeerRecord,
-    check_bool,
-    check_content,
-    check_int,
-    check_peer,
-    check_text,
-    check_token,
-)
+from tracker_raft.protocol.fields import check_bool, check_content, check_int, check_peer
+from tracker_raft.protocol.operation import Operation
+from tracker_raft.protocol.records import PeerRecord
+from tracker_raft.protocol.swarm import check_token
+from tracker_raft.support.checks import INTEGER_MAX, LABEL_BYTES_MAX, check_text
 from tracker_raft.support.structs import dataclass
 
 CANCELS_MAX = 1024

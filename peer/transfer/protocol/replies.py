@@ -11,21 +11,18 @@ from collections.abc import Iterable
 
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest, Unavailable
-from tracker_raft.protocol.commands import (
-    INTEGER_MAX,
-    LABEL_BYTES_MAX,
+from tracker_raft.protocol.fields import (
+    PIECE_BYTES,
     ContentId,
-    FileRecord,
-    PeerRecord,
     check_content,
     check_int,
     check_name,
     check_peer,
-    check_text,
     parse_content_hex,
     split_reference,
 )
-from tracker_raft.protocol.fields import PIECE_BYTES
+from tracker_raft.protocol.records import FileRecord, PeerRecord
+from tracker_raft.support.checks import INTEGER_MAX, LABEL_BYTES_MAX, check_text
 
 ADDRESS_BYTES_MAX = 300
 VERSIONS_MAX = 2**53

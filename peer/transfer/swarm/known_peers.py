@@ -30,7 +30,7 @@ from peer.limits import DEFAULT_TUNING, Tuning
 from peer.transfer.swarm import reach
 from peer.transfer.swarm.peer_selection import Candidate
 from peer.transfer.swarm.reach import FRUITLESS_MAX
-from tracker_raft.protocol.commands import PeerRecord
+from tracker_raft.protocol.records import PeerRecord
 from tracker_raft.support.backoff import backoff_s
 from tracker_raft.support.structs import dataclass
 

@@ -21,7 +21,7 @@ import hashlib
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
-from tracker_raft.protocol.commands import PeerRecord
+from tracker_raft.protocol.records import PeerRecord
 
 NO_SELECTION: Final = "-"
 """The selection of a peer that imports for no other, such as an on-demand reader."""

@@ -27,7 +27,7 @@ from peer.transfer.swarm.picker import block_pieces
 from peer.transfer.swarm.zone_order import NO_SELECTION
 from peer.transfer.upload.first_copies import FirstCopies, Proposals
 from tracker_raft.errors import NotFound
-from tracker_raft.protocol.commands import PeerRecord
+from tracker_raft.protocol.records import PeerRecord
 from tracker_raft.support.bounded import put_newest
 
 RUNS_PER_FRAME_MAX = 1000

@@ -55,7 +55,8 @@ from tracker_raft.errors import (
 )
 from tracker_raft.identity.principal import Principal
 from tracker_raft.protocol import wire
-from tracker_raft.protocol.commands import Operation, PeerRecord
+from tracker_raft.protocol.operation import Operation
+from tracker_raft.protocol.records import PeerRecord
 from tracker_raft.support.net.tcp import TLS_FIRST_BYTE, TLS_REFUSAL
 from tracker_raft.support.system import real_time as time
 

@@ -59,7 +59,7 @@ from peer.transfer.upload.send_queue import SendQueue
 from peer.transfer.upload.slots import Slots
 from tracker_raft.config import Address, require_loopback
 from tracker_raft.errors import BadRequest, Busy, Forbidden, LocalError, NotFound, P2PError
-from tracker_raft.protocol.commands import token_for
+from tracker_raft.protocol.swarm import token_for
 from tracker_raft.support.backoff import backoff_s
 from tracker_raft.support.net.admission import (
     Admission,

@@ -15,13 +15,14 @@ from typing import Final, Self
 from peer.files.shared_files import Content
 from peer.transfer.announce.publishing import move_tag, publishing
 from peer.transfer.watching.records import Recorder
-from tracker_raft.client import TrackerClient
 from tracker_raft.client.calls.publishing import publish_after, publish_if, with_other_mark
 from tracker_raft.client.features import META_FEATURE, supports
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.errors import Busy, Conflict, NotFound, Unavailable, Unsupported
-from tracker_raft.protocol import commands
-from tracker_raft.protocol.commands import FileRecord, check_tag
+from tracker_raft.protocol.batches import NextVersions
+from tracker_raft.protocol.fields import check_tag
 from tracker_raft.protocol.meta import LIVE_KEY, meta_text
+from tracker_raft.protocol.records import FileRecord
 
 STAGED_MAX: Final = 32
 """How many of the last unpublished numbers of a name are checked for a running push."""
@@ -73,7 +74,7 @@ def _running_push(client: TrackerClient, name: str) -> str:
     newest = 0
     with suppress(NotFound):
         newest = client.lookup(name).version
-    ((following, _),) = client.call(commands.NextVersions((name,))).body["next"]
+    ((following, _),) = client.call(NextVersions((name,))).body["next"]
     for number in range(max(newest + 1, following - STAGED_MAX), following):
         with suppress(NotFound):
             return f"somebody is pushing {client.copies(f'{name}@v{number}').file.versioned}"

@@ -30,7 +30,7 @@ from peer.transfer.watching.left_out import WatchedSelection
 from peer.transfer.watching.manifests import Manifests, stored_manifest
 from peer.transfer.watching.succession import Obstacle, ShareRecord, Terms, decode, obstacle
 from tracker_raft.errors import LocalError
-from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.system import forks, locks
 from tracker_raft.support.system.own_files import open_own, read_own, write_whole
 from tracker_raft.support.system.this_machine import host_name

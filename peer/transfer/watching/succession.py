@@ -16,7 +16,7 @@ from typing import Final, NamedTuple
 
 from peer.files.disks import Disk
 from peer.files.mistakes import IGNORE_FILE
-from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.output.units import first_few
 
 SENT_MAX: Final = 32

@@ -47,15 +47,16 @@ from peer.transfer.watching.succession import RESTART, with_restart
 from peer.transfer.watching.tree import Tree
 from peer.transfer.watching.versions import Versions
 from tracker_raft.errors import BadRequest, Forbidden, LocalError, P2PError
-from tracker_raft.protocol.commands import FileRecord, check_new_name
+from tracker_raft.protocol.fields import check_new_name
 from tracker_raft.protocol.meta import given_meta
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.backoff import backoff_s
 from tracker_raft.support.output.last_resort import always_heard
 from tracker_raft.support.output.units import first_few
 from tracker_raft.support.system import real_time as time
 
 if TYPE_CHECKING:
-    from tracker_raft.client import TrackerClient
+    from tracker_raft.client.tracker_client import TrackerClient
 
 _log = always_heard(logging.getLogger(__name__))
 

@@ -14,9 +14,9 @@ from peer_world import QUICK
 
 from peer import Peer
 from peer.fleet.agent.ownership import listening, owned
-from peer.fleet.store import ContentStore
+from peer.fleet.store.store import ContentStore
 from peer.gateways.host import HostAgent
-from tracker_raft.protocol.commands import ReportAgent
+from tracker_raft.fleet.protocol.agents import ReportAgent
 
 LABELS = {"gpu": "h200"}
 

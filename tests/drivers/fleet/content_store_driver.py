@@ -10,7 +10,7 @@ from store_driver import PIECE, fill, store_for
 
 from peer.content.manifest import content_id
 from peer.files.scan import Scanned, scan
-from peer.fleet.store import ContentStore
+from peer.fleet.store.store import ContentStore
 
 
 def put(store: ContentStore, scanned: Scanned, name: str = "") -> bytes:

@@ -2,7 +2,16 @@
 
 from machine_driver import Driver, content, join, publish
 
-from tracker_raft.protocol import commands as ops
+from tracker_raft.fleet.protocol.agents import ReportAgent
+from tracker_raft.fleet.protocol.copies import (
+    ReadCopies,
+    ReadHeldCopies,
+    RegisterAgent,
+    ReleaseCopies,
+    ReportCopies,
+    ReportFailures,
+)
+from tracker_raft.protocol.swarm import Leave
 
 HOUR_MS = 3_600_000
 
@@ -26,18 +35,18 @@ class Fleet(Driver):
     def serve(self, peer, label):
         self.ok(join(peer, label, complete=True, lease_ms=HOUR_MS))
 
-    def say(self, peer, make=ops.ReportAgent, lease_ms=HOUR_MS, **more):
+    def say(self, peer, make=ReportAgent, lease_ms=HOUR_MS, **more):
         self.do(make(peer, peer, f"zone={self.zones[peer]}", lease_ms=lease_ms, **more))
 
     def enter(self, peer, *held, zone="a", room=10_000, **more):
         self.zones[peer], self.rooms[peer] = zone, room
-        self.say(peer, ops.RegisterAgent, **more)
+        self.say(peer, RegisterAgent, **more)
         self.hold(peer, *held)
 
     def report(self, peer, held=(), lost=()):
-        revision = self.query(ops.ReadHeldCopies(peer))["revision"]
+        revision = self.query(ReadHeldCopies(peer))["revision"]
         lists = tuple(map(content, held)), tuple(map(content, lost))
-        self.do(ops.ReportCopies(peer, revision, *lists, self.rooms[peer]))
+        self.do(ReportCopies(peer, revision, *lists, self.rooms[peer]))
 
     def hold(self, peer, *labels):
         for label in labels:
@@ -45,10 +54,10 @@ class Fleet(Driver):
         self.report(peer, labels)
 
     def fail(self, peer, *labels):
-        self.do(ops.ReportFailures(peer, tuple((content(one), f"no {one}") for one in labels)))
+        self.do(ReportFailures(peer, tuple((content(one), f"no {one}") for one in labels)))
 
     def stop(self, peer):
-        self.do(ops.Leave(peer))
+        self.do(Leave(peer))
         self.say(peer, lease_ms=1000)
         self.wait(1000)
 
@@ -60,7 +69,7 @@ class Fleet(Driver):
         self.tick(until_ms)
 
     def copies(self, name="m@v1"):
-        return self.query(ops.ReadCopies(name))
+        return self.query(ReadCopies(name))
 
     def chosen(self, name="m@v1"):
         self.wait()
@@ -72,4 +81,4 @@ class Fleet(Driver):
         return [one["name"] for one in found["assignments"] + found["kept"]]
 
     def may_evict(self, peer, label="one"):
-        return not self.do(ops.ReleaseCopies(peer, (content(label),)))["needed"]
+        return not self.do(ReleaseCopies(peer, (content(label),)))["needed"]

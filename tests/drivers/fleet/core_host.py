@@ -9,7 +9,7 @@ from fleet.faulty_disk import FaultyDisk
 from peer.content.manifest import content_id
 from peer.fleet.agent.core import AgentCore
 from peer.fleet.agent.paths import PlacedPaths
-from peer.fleet.store import ContentStore
+from peer.fleet.store.store import ContentStore
 from peer.progress import Fetched
 from peer.tasks import Scope
 from peer.transfer.announce.lease import PeerLease

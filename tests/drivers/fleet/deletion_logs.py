@@ -12,10 +12,25 @@ from machine_driver import Driver, content, join, publish
 
 from tracker_raft.config import MachineLimits
 from tracker_raft.errors import NotFound
-from tracker_raft.fleet.protocol.copies import ready_mark
-from tracker_raft.machine import TrackerMachine
-from tracker_raft.protocol import commands as ops
+from tracker_raft.fleet.protocol.copies import (
+    Drain,
+    KeepVersion,
+    ReadHeldCopies,
+    RegisterAgent,
+    ReleaseCopies,
+    ReportCopies,
+    ready_mark,
+)
+from tracker_raft.fleet.protocol.placements import AddPlacement, EndPlacement
+from tracker_raft.fleet.protocol.rollouts import ReportSwitch
+from tracker_raft.fleet.protocol.staging import CommitStage, EndStage, RenewStage, Stage
+from tracker_raft.machine.tracker_machine import TrackerMachine
+from tracker_raft.protocol.backups import NoteBackup
 from tracker_raft.protocol.entries import pack_entry, pack_operation
+from tracker_raft.protocol.files import Lookup, Publish, Remove, Versions
+from tracker_raft.protocol.records import FileRecord
+from tracker_raft.protocol.retention import SetOwnRetention, SetRetention, Tag, Untag
+from tracker_raft.protocol.swarm import Leave
 
 NAME, STABLE, PEERS = "m", "m@stable", "abc"
 SIZE, LONG_MS = 10, 3_600_000
@@ -56,9 +71,7 @@ class TracedLog(Driver):
         """Trace what each agent could evict now. A second machine answers, so the copies stay."""
         machine, contents = self.restarted(), tuple(map(content, labels))
         for seq, peer in enumerate(PEERS, self.seq + 1):
-            row = pack_operation(
-                self.session, seq, seq, ops.ReleaseCopies(peer, contents).to_wire()
-            )
+            row = pack_operation(self.session, seq, seq, ReleaseCopies(peer, contents).to_wire())
             (reply,) = machine.apply(machine.applied + 1, pack_entry(0, [row])).replies
             self.trace.update(msgpack.packb([reply["ok"], machine.state_hash]))
 
@@ -73,24 +86,24 @@ class FleetLog(TracedLog):
         self.marks = {peer: {} for peer in PEERS}
         for peer in PEERS:
             self.register(peer)
-        self.ok(ops.AddPlacement(STABLE, ahead=True, at_once=1).to_wire())
+        self.ok(AddPlacement(STABLE, ahead=True, at_once=1).to_wire())
 
     def one(self, *of):
         return of[int(self.draw() * len(of))]
 
     def files(self, read):
         try:
-            return [*map(ops.FileRecord.from_wire, self.query(read)["files"])]
+            return [*map(FileRecord.from_wire, self.query(read)["files"])]
         except NotFound:
             return []
 
     def recent(self):
         """The number and the label of one of the last versions."""
-        files = self.files(ops.Versions(NAME))[-4:]
+        files = self.files(Versions(NAME))[-4:]
         return self.one(*[(one.version, self.labels[one.content]) for one in files] or [(1, "0")])
 
     def look(self):
-        kept = [self.labels[one.content] for one in self.files(ops.Versions(NAME))]
+        kept = [self.labels[one.content] for one in self.files(Versions(NAME))]
         self.try_evictions(dict.fromkeys([*kept, *[*self.labels.values()][-2:]]))
 
     def step(self):
@@ -103,13 +116,13 @@ class FleetLog(TracedLog):
     # -- agents -----------------------------------------------------------------------------------
 
     def register(self, peer, *reports):
-        self.write(ops.RegisterAgent(peer, peer, "", 0, 0, LONG_MS, reports))
+        self.write(RegisterAgent(peer, peer, "", 0, 0, LONG_MS, reports))
         self.report(peer)
 
     def report(self, peer, held=(), room=1_000):
-        revision = self.query(ops.ReadHeldCopies(peer))["revision"]
+        revision = self.query(ReadHeldCopies(peer))["revision"]
         ready = b"".join(self.marks[peer].values())
-        self.write(ops.ReportCopies(peer, revision, held, (), room, ready))
+        self.write(ReportCopies(peer, revision, held, (), room, ready))
 
     def hold(self, peer, label):
         self.run(join(peer, label, complete=True, lease_ms=LONG_MS))
@@ -117,7 +130,7 @@ class FleetLog(TracedLog):
 
     def roll_out(self, reference):
         how = self.one("done", "done", "done", "failed", "failed", "mixed", "slow")
-        for file in self.files(ops.Lookup(reference)):
+        for file in self.files(Lookup(reference)):
             for peer in PEERS:
                 self.switch(
                     peer,
@@ -130,7 +143,7 @@ class FleetLog(TracedLog):
         def say(step):
             said = peer, 1, reference, file.version, file.content, step
             runs = self.running.get((peer, reference), 0)
-            return self.write(ops.ReportSwitch(*said, previous=runs, runs=runs)).get("turn", {})
+            return self.write(ReportSwitch(*said, previous=runs, runs=runs)).get("turn", {})
 
         if how == "slow":
             self.register(peer, (file.content, "fetching", 0, 0, ""))
@@ -154,7 +167,7 @@ class FleetLog(TracedLog):
             wish["base"] = content(earlier)
             expects = {"expects": one(NAME, STABLE), "expected": one(0, version)}
         self.report(one(*PEERS), room=one(0, 1_000, 1_000))
-        self.write(ops.Stage(*push, SIZE, 100, 524_288, tags, **wish))
+        self.write(Stage(*push, SIZE, 100, 524_288, tags, **wish))
         for peer in PEERS:
             self.report(peer, room=SIZE * one(0, 1, 2, 3, 4, 100))
         self.look()
@@ -165,9 +178,9 @@ class FleetLog(TracedLog):
         for peer in PEERS if end == "whole" else "a":
             self.hold(peer, label)
         if end != "killed":
-            commit = self.write(ops.CommitStage(*push, tags, **expects))
-            commit = commit or self.write(ops.CommitStage(*push, tags))
-            self.write(ops.EndStage(*push, commit.get("committed", False)))
+            commit = self.write(CommitStage(*push, tags, **expects))
+            commit = commit or self.write(CommitStage(*push, tags))
+            self.write(EndStage(*push, commit.get("committed", False)))
         self.look()
 
     def detour(self):
@@ -175,10 +188,10 @@ class FleetLog(TracedLog):
         version, label = self.recent()
         placed, peer = self.one(NAME, f"{NAME}@v{version}", f"{NAME}@old"), self.one(*PEERS)
         begin, end = self.one(
-            *[(ops.AddPlacement(placed), ops.EndPlacement(placed))] * 2,
-            (ops.Tag(NAME, "other", version), ops.Untag(NAME, "other")),
-            (ops.Publish("twin", content(label), SIZE, 100, 524_288), ops.Remove("twin")),
-            (ops.Drain(peer), ops.Drain(peer, undo=True)),
+            *[(AddPlacement(placed), EndPlacement(placed))] * 2,
+            (Tag(NAME, "other", version), Untag(NAME, "other")),
+            (Publish("twin", content(label), SIZE, 100, 524_288), Remove("twin")),
+            (Drain(peer), Drain(peer, undo=True)),
         )
         self.write(begin)
         self.look()
@@ -187,19 +200,19 @@ class FleetLog(TracedLog):
     def command(self):
         one, (version, label), peer = self.one, self.recent(), self.one(*PEERS)
         commands = [
-            ops.Tag(NAME, one("stable", "old"), version),
-            ops.Untag(NAME, "old"),
-            ops.AddPlacement(STABLE, copies=one(0, 0, 1, 2), at_once=one(0, 1, 1)),
-            ops.AddPlacement(NAME, at_once=one(0, 1)),
-            ops.KeepVersion(f"{NAME}@v{version}", one(0, 0, 1)),
-            ops.ReleaseCopies(peer, tuple(self.labels)),
-            ops.Leave(peer, content(label)),
-            ops.Remove(f"{NAME}@v{version}"),
-            ops.NoteBackup(one(1, 1_700_000_000)),
-            *[ops.SetRetention(one(None, 0, 1, 1, 2), one(0, 1_000), one(0, 2_000))] * 3,
+            Tag(NAME, one("stable", "old"), version),
+            Untag(NAME, "old"),
+            AddPlacement(STABLE, copies=one(0, 0, 1, 2), at_once=one(0, 1, 1)),
+            AddPlacement(NAME, at_once=one(0, 1)),
+            KeepVersion(f"{NAME}@v{version}", one(0, 0, 1)),
+            ReleaseCopies(peer, tuple(self.labels)),
+            Leave(peer, content(label)),
+            Remove(f"{NAME}@v{version}"),
+            NoteBackup(one(1, 1_700_000_000)),
+            *[SetRetention(one(None, 0, 1, 1, 2), one(0, 1_000), one(0, 2_000))] * 3,
         ]
         if self.machine.version >= 8:
-            commands += [ops.SetOwnRetention(one(NAME, NAME, "absent"), one(0, 1, 1, 3))] * 2
+            commands += [SetOwnRetention(one(NAME, NAME, "absent"), one(0, 1, 1, 3))] * 2
         self.write(one(*commands))
         self.write(one(*commands))
         self.wait(*one((), (100,), (1_000, 2_000), (31_000,)))
@@ -222,20 +235,20 @@ def sweep_after_a_rise(unseeded_ms):
         for version in range(4 if number < 70 else 1):
             log.ok(publish(f"n{number:03}", f"{number} {version}", replace=True))
     log.ok(join("a", "1 3", complete=True, lease_ms=LONG_MS))
-    log.write(ops.Tag("n000", "stable", 1))
-    log.write(ops.AddPlacement("n002@v1"))
-    log.write(ops.SetRetention(3, unseeded_ms))
-    log.write(ops.NoteBackup(1))
+    log.write(Tag("n000", "stable", 1))
+    log.write(AddPlacement("n002@v1"))
+    log.write(SetRetention(3, unseeded_ms))
+    log.write(NoteBackup(1))
     log.wait(100, 100)
     log.raise_to(8)
     for change in (
-        ops.NoteBackup(2),
-        ops.SetRetention(None, 2_000),
-        ops.Tag("n000", "stable", 3),  # only the backup has the tag at v1
-        ops.SetOwnRetention("n003", 3),
-        ops.SetRetention(None, 0),
-        ops.SetRetention(1),
-        ops.SetRetention(None, None, 1_000),
+        NoteBackup(2),
+        SetRetention(None, 2_000),
+        Tag("n000", "stable", 3),  # only the backup has the tag at v1
+        SetOwnRetention("n003", 3),
+        SetRetention(None, 0),
+        SetRetention(1),
+        SetRetention(None, None, 1_000),
     ):
         assert "ok" in log.run(change.to_wire())
         log.wait(1_000, *[100] * 12)
@@ -256,7 +269,7 @@ def crossing_pushes(seed):
     """Pushes of one name share leases, overtake each other and expire, under a low retention."""
     log = FleetLog(seed, 7)
     one = log.one
-    log.write(ops.SetRetention(2))
+    log.write(SetRetention(2))
     for number in range(900):
         if number == 200:
             log.raise_to(8)
@@ -265,15 +278,15 @@ def crossing_pushes(seed):
         wish = {"copies": 1, "anew": one(False, False, True), "began": one(0, 0, 1), "meta": meta}
         commit = {"meta": meta}
         if number >= 200:
-            newest = max((file.version for file in log.files(ops.Lookup(NAME))), default=0)
+            newest = max((file.version for file in log.files(Lookup(NAME))), default=0)
             wish["base"] = one(b"", content(str(number // 40)))
             commit |= {"expects": one("", NAME, STABLE), "expected": one(0, newest)}
         log.hold(one(*PEERS), label)
         writes = [
-            ops.Stage(*push, SIZE, 100, 524_288, tags, **wish),
-            ops.CommitStage(*push, tags, **commit),
+            Stage(*push, SIZE, 100, 524_288, tags, **wish),
+            CommitStage(*push, tags, **commit),
         ]
-        log.write(one(*writes * 3, ops.RenewStage(*push), ops.EndStage(*push, one(True, False))))
+        log.write(one(*writes * 3, RenewStage(*push), EndStage(*push, one(True, False))))
         log.wait(*one((), (1_000,)))
     return log.trace
 
@@ -282,44 +295,44 @@ def ways_back(version, at_once, kept, copies):
     """Releases succeed, hang, halt, lag and are undone. After each, a store gets tight
     while the next version is pushed. A second reference lags behind."""
     log, canary = FleetLog(0, version), f"{NAME}@canary"
-    log.ok(ops.AddPlacement(STABLE, ahead=True, at_once=at_once).to_wire())
-    log.write(ops.SetRetention(kept))
+    log.ok(AddPlacement(STABLE, ahead=True, at_once=at_once).to_wire())
+    log.write(SetRetention(kept))
 
     def release(number, how="done", reference=STABLE, peers=PEERS):
-        log.write(ops.Tag(NAME, reference.partition("@")[2], number))
-        for file in log.files(ops.Lookup(reference)):
+        log.write(Tag(NAME, reference.partition("@")[2], number))
+        for file in log.files(Lookup(reference)):
             for peer in peers:
                 log.switch(peer, reference, file, how)
         for peer in "bc":  # so host a has the last copies
-            revision = log.query(ops.ReadHeldCopies(peer))["revision"]
-            log.write(ops.ReportCopies(peer, revision, (), tuple(log.labels), 1_000))
+            revision = log.query(ReadHeldCopies(peer))["revision"]
+            log.write(ReportCopies(peer, revision, (), tuple(log.labels), 1_000))
         log.report("a", room=0)
         log.look()
-        log.write(ops.Stage(NAME, content("next"), 1, SIZE, copies=1, anew=True))
+        log.write(Stage(NAME, content("next"), 1, SIZE, copies=1, anew=True))
         for room in range(4):
             log.report("a", room=room * SIZE)
             log.look()
-        log.write(ops.AddPlacement(f"{NAME}@v{number}"))
+        log.write(AddPlacement(f"{NAME}@v{number}"))
         log.look()
-        log.write(ops.EndPlacement(f"{NAME}@v{number}"))
-        log.write(ops.EndStage(NAME, content("next"), 1))
+        log.write(EndPlacement(f"{NAME}@v{number}"))
+        log.write(EndStage(NAME, content("next"), 1))
 
     def added():
         label = str(len(log.labels))
         log.labels[content(label)] = label
         number = log.ok(publish(NAME, label, replace=True))["file"]["version"]
-        log.write(ops.KeepVersion(NAME, copies))
+        log.write(KeepVersion(NAME, copies))
         log.hold("a", label)
         return number
 
-    log.ok(ops.AddPlacement(canary, ahead=True, at_once=at_once).to_wire())
+    log.ok(AddPlacement(canary, ahead=True, at_once=at_once).to_wire())
     for _ in range(2):
         release(good := added())
         release(good, reference=canary)
     release(added(), "hangs")
     release(added(), "failed", peers="a")
     release(added())
-    log.write(ops.Untag(NAME, "canary"))
+    log.write(Untag(NAME, "canary"))
     added()
     log.raise_to(8)
     release(added(), "slow")
@@ -332,18 +345,18 @@ def single_reasons(version):
     log = FleetLog(0, version)
 
     def switch(number, **hosts):
-        log.ok(ops.Tag(NAME, "stable", number).to_wire())
+        log.ok(Tag(NAME, "stable", number).to_wire())
         for peer, how in hosts.items():
-            log.switch(peer, STABLE, *log.files(ops.Lookup(STABLE)), how)
+            log.switch(peer, STABLE, *log.files(Lookup(STABLE)), how)
         for placed in (NAME, *(f"{NAME}@v{one}" for one in range(1, 8))):
-            log.ok(ops.AddPlacement(placed).to_wire())
+            log.ok(AddPlacement(placed).to_wire())
             log.look()
-            log.ok(ops.EndPlacement(placed).to_wire())
+            log.ok(EndPlacement(placed).to_wire())
 
     for label in "1234567":
         log.labels[content(label)] = label
         log.ok(publish(NAME, label, replace=True))
-    log.ok(ops.Stage(NAME, content("fix"), 1, SIZE, copies=1).to_wire())
+    log.ok(Stage(NAME, content("fix"), 1, SIZE, copies=1).to_wire())
     for number in (1, 2):
         switch(number, a="done", b="done", c="done")
     switch(3, a="failed")
@@ -351,6 +364,6 @@ def single_reasons(version):
     switch(5, b="hangs", c="hangs")
     switch(6, a="hangs")
     switch(7)
-    log.ok(ops.SetRetention(1).to_wire())
+    log.ok(SetRetention(1).to_wire())
     log.ok(publish(NAME, "1", replace=True))
     return log.trace

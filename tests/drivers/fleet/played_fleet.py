@@ -10,12 +10,15 @@ from click.testing import CliRunner
 from machine_driver import Driver, publish
 
 from peer.cli import group, names
-from tracker_raft import TrackerClient, TurnStep, errors
+from tracker_raft import TrackerClient, errors
 from tracker_raft.cli import tags
 from tracker_raft.fleet.cli import placements, rollout
 from tracker_raft.fleet.protocol.copies import ready_mark
+from tracker_raft.fleet.protocol.turns import TurnStep
 from tracker_raft.fleet.server.read_extras import EXTENDED, with_extras
-from tracker_raft.protocol import commands
+from tracker_raft.protocol.operation_list import READS, too_early
+from tracker_raft.protocol.swarm import Join
+from tracker_raft.protocol.trackers import Status
 
 
 class Fleet(TrackerClient):
@@ -31,15 +34,15 @@ class Fleet(TrackerClient):
             self.report_agent(peer, host=peer, run=1)
 
     def call(self, operation, *, level=None, deadline_s=None):
-        if isinstance(operation, commands.Status):
+        if isinstance(operation, Status):
             if not self.is_operator:
                 raise errors.Forbidden("status: needs role operator")
             body = {"cluster_version": self.version}
-        elif type(operation) in commands.READS:
+        elif type(operation) in READS:
             body = self.driver.query(operation)
             if type(operation) in EXTENDED:
                 body = with_extras(operation, body, self.driver.machine)
-        elif early := commands.too_early(operation.op, self.version):
+        elif early := too_early(operation.op, self.version):
             raise early
         else:
             interlude, self.before_write = self.before_write, None
@@ -63,7 +66,7 @@ class Fleet(TrackerClient):
             self.report_turn(*about, TurnStep.FAILED, failure)
             return
         self.report_turn(*about, TurnStep.DONE, runs=file.version)
-        self.driver.ok(commands.Join(peer, "127.0.0.1:1", file.content, complete=True).to_wire())
+        self.driver.ok(Join(peer, "127.0.0.1:1", file.content, complete=True).to_wire())
         revision = self.held_copies(peer).revision
         self.report_copies(peer, revision, [file.content], [], 10**9, ready_mark(name, file))
 

@@ -4,9 +4,15 @@ from __future__ import annotations
 
 from machine_driver import Driver, content, join, publish
 
-from tracker_raft.fleet.protocol.copies import ready_mark
-from tracker_raft.machine import TrackerMachine
-from tracker_raft.protocol import commands as ops
+from tracker_raft.fleet.protocol.agents import ReadAgents
+from tracker_raft.fleet.protocol.copies import RegisterAgent, ReportCopies, ready_mark
+from tracker_raft.fleet.protocol.placements import AddPlacement, ReadRollout
+from tracker_raft.fleet.protocol.rollouts import ReportSwitch, SkipHost
+from tracker_raft.fleet.protocol.turns import ReportTurn
+from tracker_raft.machine.tracker_machine import TrackerMachine
+from tracker_raft.protocol.files import Lookup, Versions
+from tracker_raft.protocol.records import FileRecord
+from tracker_raft.protocol.retention import Tag
 
 BARE = "team/m"
 NAME = "team/m@stable"
@@ -67,19 +73,19 @@ class Hosts:
         self.driver.ok(publish(BARE, label, replace=True))
 
     def tag(self, version):
-        self.ok(ops.Tag(BARE, "stable", version))
+        self.ok(Tag(BARE, "stable", version))
 
     def place(self, **fields):
-        return self.ok(ops.AddPlacement(NAME, **fields))
+        return self.ok(AddPlacement(NAME, **fields))
 
     def skip(self, peer):
-        return self.ok(ops.SkipHost(NAME, f"host-{peer}"))["skipped"]
+        return self.ok(SkipHost(NAME, f"host-{peer}"))["skipped"]
 
     # -- agents -----------------------------------------------------------------------------------
 
     def register(self, peer, labels="", lease_ms=LONG_MS):
         run = self.runs.setdefault(peer, 1)
-        self.ok(ops.RegisterAgent(peer, f"host-{peer}", labels, lease_ms=lease_ms, run=run))
+        self.ok(RegisterAgent(peer, f"host-{peer}", labels, lease_ms=lease_ms, run=run))
 
     def restart(self, peer):
         self.runs[peer] += 1
@@ -94,8 +100,8 @@ class Hosts:
         runs = self.running.get(peer, 0)
         said = peer, self.runs[peer], NAME, version, content(str(version)), step
         if peer in self.old or self.machine.version < 6:
-            return ops.ReportTurn(*said, previous=runs, **more)
-        return ops.ReportSwitch(*said, previous=runs, runs=runs, down=down, **more)
+            return ReportTurn(*said, previous=runs, **more)
+        return ReportSwitch(*said, previous=runs, runs=runs, down=down, **more)
 
     def say(self, peer, step, version=None, **more):
         return self.ok(self.report(peer, step, version or self.target, **more))["turn"]
@@ -129,17 +135,17 @@ class Hosts:
     def mark(self, peer, version, **kind):
         """It holds and serves a version, and reports the ready mark."""
         reference = NAME if version == self.target else f"{BARE}@v{version}"
-        file = self.driver.query(ops.Lookup(reference))["files"][0]
-        mark = ready_mark(NAME, ops.FileRecord.from_wire(file), **kind)
+        file = self.driver.query(Lookup(reference))["files"][0]
+        mark = ready_mark(NAME, FileRecord.from_wire(file), **kind)
         self.driver.ok(join(peer, str(version), complete=True, lease_ms=LONG_MS))
         revision = self.assignments(peer)["copies"]
-        self.ok(ops.ReportCopies(peer, revision, (file["content"],), (), 10**9, mark))
+        self.ok(ReportCopies(peer, revision, (file["content"],), (), 10**9, mark))
 
     # -- reads ------------------------------------------------------------------------------------
 
     @property
     def target(self):
-        return self.driver.query(ops.Lookup(NAME))["files"][0]["version"]
+        return self.driver.query(Lookup(NAME))["files"][0]["version"]
 
     def assignments(self, peer):
         return self.machine.placements.assignments(peer)
@@ -156,7 +162,7 @@ class Hosts:
 
     def placed(self):
         """The live agents that are assigned the reference."""
-        agents = self.driver.query(ops.ReadAgents())["agents"]
+        agents = self.driver.query(ReadAgents())["agents"]
         live = [row["peer"] for row in agents if row["state"] == "live"]
         return [peer for peer in live if self.assignments(peer)["assignments"]]
 
@@ -167,7 +173,7 @@ class Hosts:
         return found
 
     def rollout(self):
-        return self.driver.query(ops.ReadRollout(NAME))
+        return self.driver.query(ReadRollout(NAME))
 
     def row(self, peer):
         (found,) = (row for row in self.rollout()["hosts"] if row["peer"] == peer)
@@ -177,4 +183,4 @@ class Hosts:
         return self.rollout().get("halted", {}).get("peer")
 
     def versions(self):
-        return [file["version"] for file in self.driver.query(ops.Versions(BARE))["files"]]
+        return [file["version"] for file in self.driver.query(Versions(BARE))["files"]]

@@ -12,10 +12,30 @@ from random import Random
 import msgpack
 
 from tracker_raft.errors import P2PError
-from tracker_raft.fleet.protocol.copies import ready_mark
-from tracker_raft.machine import TrackerMachine
-from tracker_raft.protocol import commands as ops
+from tracker_raft.fleet.protocol.agents import ReadAgents
+from tracker_raft.fleet.protocol.copies import (
+    Drain,
+    KeepVersion,
+    RegisterAgent,
+    ReportCopies,
+    ready_mark,
+)
+from tracker_raft.fleet.protocol.placements import (
+    AddPlacement,
+    EndPlacement,
+    ReadPlacements,
+    ReadRollout,
+)
+from tracker_raft.fleet.protocol.releases import ReadReleases
+from tracker_raft.fleet.protocol.rollouts import Preheat, ReportRunning, ReportSwitch, SkipHost
+from tracker_raft.fleet.protocol.turns import ReadSwitches, ReportTurn, RetryRollout
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.protocol.entries import pack_entry, pack_operation
+from tracker_raft.protocol.files import Publish, Remove, Versions
+from tracker_raft.protocol.namespaces import CloseNamespace, CreateNamespace
+from tracker_raft.protocol.records import FileRecord
+from tracker_raft.protocol.retention import SetOwnRetention, SetRetention, Tag, Untag
+from tracker_raft.protocol.swarm import Join
 
 NAME = "team/m"
 REFERENCES = "team/m@stable", "team/m"
@@ -39,16 +59,16 @@ def answer(machine, read):
 
 def assignments(machine):
     """Of each live agent."""
-    agents = machine.query(ops.ReadAgents())["agents"]
+    agents = machine.query(ReadAgents())["agents"]
     live = [row["peer"] for row in agents if row["state"] == "live"]
     return {peer: machine.placements.assignments(peer) for peer in live}
 
 
 def reads(machine):
     """What people and agents are told."""
-    wanted = [ops.ReadSwitches(), ops.ReadPlacements(), *map(ops.ReadRollout, REFERENCES)]
+    wanted = [ReadSwitches(), ReadPlacements(), *map(ReadRollout, REFERENCES)]
     if machine.version >= 7:
-        wanted.append(ops.ReadReleases())
+        wanted.append(ReadReleases())
     return [answer(machine, read) for read in wanted], assignments(machine)
 
 
@@ -78,8 +98,8 @@ class RolloutLog:
         owners = [(role, one, content(one).hex(), "10.0.0.7") for one, role in roles.items()]
         opened = self.apply([(0, {"op": "open_session", "by": by}) for by in owners])
         self.ann, self.bob, self.olga = (reply["ok"]["session"] for reply in opened)
-        first = [ops.CreateNamespace("team"), self.publish(), ops.Tag(NAME, "stable", 1)]
-        first += [ops.AddPlacement(REFERENCES[0], at_once=1), *map(self.register, PEERS)]
+        first = [CreateNamespace("team"), self.publish(), Tag(NAME, "stable", 1)]
+        first += [AddPlacement(REFERENCES[0], at_once=1), *map(self.register, PEERS)]
         self.apply([self.write(one) for one in first])
 
     def raise_to(self, version):
@@ -109,7 +129,7 @@ class RolloutLog:
         self.apply([self.write(self.draw()) for _ in range(count)])
 
     def write(self, operation):
-        if isinstance(operation, (ops.Drain, ops.SetRetention)):
+        if isinstance(operation, (Drain, SetRetention)):
             return self.olga, operation.to_wire()
         is_outsider = getattr(operation, "peer", None) in set(OUTSIDERS)
         return self.bob if is_outsider else self.ann, operation.to_wire()
@@ -127,7 +147,7 @@ class RolloutLog:
 
     def publish(self):
         files = content(str(self.random.randrange(8)))
-        return ops.Publish(NAME, files, 10, 100, 16_384, replace=True)
+        return Publish(NAME, files, 10, 100, 16_384, replace=True)
 
     def register(self, peer):
         if self.random.random() < 0.25:
@@ -137,20 +157,20 @@ class RolloutLog:
         labels, run = f"zone={zone}", self.runs[peer]
         is_twin = self.machine.version >= 7 and peer == "e"  # it may replace d
         host = "host-d" if is_twin else f"host-{peer}"
-        return ops.RegisterAgent(peer, host, labels, lease_ms=lease_ms, run=run)
+        return RegisterAgent(peer, host, labels, lease_ms=lease_ms, run=run)
 
     def report(self, peer, assignment, revision, is_calm):
         """Mostly what an agent would say next, and sometimes anything."""
         one, name, turn = self.random.choice, assignment["name"], assignment.get("turn", {})
-        file = ops.FileRecord.from_wire(assignment.get("fallback", assignment["file"]))
+        file = FileRecord.from_wire(assignment.get("fallback", assignment["file"]))
         is_odd, state = not is_calm and self.random.random() < 0.1, turn.get("state")
         runs = self.running.get((peer, name), 0)
         if runs == file.version and not state and not is_odd:
             if self.random.random() < 0.3:
-                return ops.Join(peer, "10.0.0.1:7000", file.content, complete=True)
+                return Join(peer, "10.0.0.1:7000", file.content, complete=True)
             self.marks[peer][name] = ready_mark(name, file)
             ready = b"".join(self.marks[peer].values())
-            return ops.ReportCopies(peer, revision, (file.content,), (), 10**9, ready)
+            return ReportCopies(peer, revision, (file.content,), (), 10**9, ready)
         ends = ["done"] if is_calm else ["done", "done", "returning", "failed"]
         steps = {"switching": ends, "returning": ["failed"]}
         step = one(["ask", "done", "returning", "failed"] if is_odd else steps.get(state, ["ask"]))
@@ -162,44 +182,44 @@ class RolloutLog:
         said = peer, self.runs[peer], name, version, files, step
         more = {"previous": runs, "serial": max(self.seq - one([0] * 9 + [30]), 0)}
         if self.machine.version < 6 or peer in "af":  # agents of release 0.4.0
-            return ops.ReportTurn(*said, **more)
+            return ReportTurn(*said, **more)
         is_down = self.random.random() < (0.5 if step == "failed" else 0.03)
         kind = {"no_command": peer == "b"} if self.machine.version >= 7 else {}
         if self.random.random() < 0.1:
-            return ops.ReportRunning(*said[:3], runs, is_down, more["serial"], **kind)
+            return ReportRunning(*said[:3], runs, is_down, more["serial"], **kind)
         if kind and peer in "cd" and step == "ask":  # these hosts lag
-            older = answer(self.machine, ops.Versions(NAME))["files"][-3:]
+            older = answer(self.machine, Versions(NAME))["files"][-3:]
             taken = one([*older, {"version": version, "content": files}])
             said = *said[:3], taken["version"], taken["content"], step
             kind["lagging"] = True
         more |= kind
         interrupted = step == "done" and self.random.random() < 0.1
-        return ops.ReportSwitch(*said, **more, runs=runs, down=is_down, interrupted=interrupted)
+        return ReportSwitch(*said, **more, runs=runs, down=is_down, interrupted=interrupted)
 
     def command(self, peer):
         one = self.random.choice
         reference, on = one([REFERENCES[0], *REFERENCES]), one(SELECTORS)
-        files = answer(self.machine, ops.Versions(NAME)).get("files", ())
+        files = answer(self.machine, Versions(NAME)).get("files", ())
         version = one([file["version"] for file in files[-3:]] or [1])
         placement = reference, on, one([0, 0, 2]), one([0, 0, 1_000, 3_000]), True
         rare = [
-            ops.Untag(NAME, "stable"),
-            ops.Remove(one([NAME, *[f"{NAME}@v{version}"] * 4])),
-            ops.EndPlacement(reference),
-            ops.SetRetention(one([0, 1, 2]), None, one([0, 0, 5_000])),
-            ops.KeepVersion(f"{NAME}@v{version}", one([0, 2])),
+            Untag(NAME, "stable"),
+            Remove(one([NAME, *[f"{NAME}@v{version}"] * 4])),
+            EndPlacement(reference),
+            SetRetention(one([0, 1, 2]), None, one([0, 0, 5_000])),
+            KeepVersion(f"{NAME}@v{version}", one([0, 2])),
         ]
         if self.machine.version >= 8:
-            rare.append(ops.SetOwnRetention(NAME, one([0, 1, 3])))
+            rare.append(SetOwnRetention(NAME, one([0, 1, 3])))
         commands = [
-            *[ops.AddPlacement(*placement, *one(LIMITS))] * 5,
-            ops.EndPlacement(reference, one(SELECTORS[1:])),
-            *[ops.RetryRollout(reference)] * 2,
-            *[ops.Tag(NAME, "stable", version), self.publish()] * 2,
-            ops.CloseNamespace("team", one([True, False])),
-            ops.Drain(f"host-{peer}", undo=one([True, True, False])),
+            *[AddPlacement(*placement, *one(LIMITS))] * 5,
+            EndPlacement(reference, one(SELECTORS[1:])),
+            *[RetryRollout(reference)] * 2,
+            *[Tag(NAME, "stable", version), self.publish()] * 2,
+            CloseNamespace("team", one([True, False])),
+            Drain(f"host-{peer}", undo=one([True, True, False])),
             one(rare),
         ]
         if self.machine.version >= 6:
-            commands += ops.SkipHost(reference, f"host-{peer}"), ops.Preheat(*placement)
+            commands += SkipHost(reference, f"host-{peer}"), Preheat(*placement)
         return one(commands)

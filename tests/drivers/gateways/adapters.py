@@ -20,7 +20,7 @@ from waiting import LIMIT_S
 import peer
 from bench.harness.hub import FakeHub
 from peer.fleet.agent.ownership import listening, owned
-from peer.fleet.store import ContentStore
+from peer.fleet.store.store import ContentStore
 from peer.gateways.host import HostAgent
 from peer.gateways.hub.options import MirrorOptions
 from peer.gateways.s3.options import S3Options

@@ -12,8 +12,8 @@ from peer_world import QUICK
 from bench.harness.hub import FakeHub
 from peer import Peer
 from peer.fleet.agent.ownership import listening, owned
-from peer.fleet.store import ContentStore
 from peer.fleet.store.disk import DISK
+from peer.fleet.store.store import ContentStore
 from peer.gateways.host import HostAgent
 from peer.gateways.hub import upstream
 from peer.gateways.hub.options import MirrorOptions

@@ -13,7 +13,7 @@ from peer.origins.files import (
 )
 from peer.origins.opening import open_origin
 from peer.origins.urls import encoded_url
-from tracker_raft.protocol.commands import check_new_url
+from tracker_raft.origins.protocol.operations import check_new_url
 
 TOPS = {
     "hf": "hf://org/model/",

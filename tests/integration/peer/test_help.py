@@ -27,7 +27,8 @@ from tracker_raft.fleet.switch_settings import NameCommand
 from tracker_raft.identity.authority import Authority
 from tracker_raft.identity.join_line import JoinLine
 from tracker_raft.identity.tickets import _Own
-from tracker_raft.protocol.commands import BindOrigin, Invite
+from tracker_raft.origins.protocol.operations import BindOrigin
+from tracker_raft.protocol.swarm import Invite
 from tracker_raft.server.owners import User
 from tracker_raft.support.http.messages import Request, Response
 from tracker_raft.support.member_groups import members_of

@@ -10,7 +10,7 @@ from result_types import is_record, own_fields, properties_of, public_classes
 
 from peer import Peer, Progress
 from tracker_raft import Cluster, TrackerClient
-from tracker_raft.protocol.commands import Lookup
+from tracker_raft.protocol.files import Lookup
 
 pytestmark = pytest.mark.full
 

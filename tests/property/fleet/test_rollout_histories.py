@@ -16,7 +16,7 @@ from further_cases import extended
 
 from tracker_raft.fleet.machine.copies import many, offers
 from tracker_raft.fleet.machine.rollouts import slices
-from tracker_raft.machine import TrackerMachine
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.protocol.entries import pack_entry
 
 

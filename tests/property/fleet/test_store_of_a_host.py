@@ -16,7 +16,7 @@ from store_driver import PIECE
 
 from peer.content.manifest import content_id
 from peer.files.scan import scan
-from peer.fleet.store import ContentStore
+from peer.fleet.store.store import ContentStore
 from tracker_raft.errors import LocalError
 
 LIMIT = 12 * PIECE

@@ -11,9 +11,9 @@ from fleet.faulty_disk import FaultyDisk, PowerCut
 from peer.fleet.agent.core import AgentCore
 from peer.fleet.agent.guard import TrackerGuard
 from peer.fleet.agent.paths import PlacedPaths
-from peer.fleet.store import ContentStore
 from peer.fleet.store.files import file_key
 from peer.fleet.store.local.links import VERSIONS, link_of
+from peer.fleet.store.store import ContentStore
 from peer.fleet.store.upkeep import Upkeep
 from peer.tasks import Scope
 from tests.sim.fleet.origins import OriginReader

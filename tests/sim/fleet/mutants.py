@@ -14,12 +14,13 @@ from peer.fleet.agent.guard import TrackerGuard
 from peer.fleet.agent.heartbeat import Heartbeat
 from peer.fleet.agent.reconciler import Reconciler
 from peer.fleet.cli import store as store_commands
-from peer.fleet.store import ContentStore, room
+from peer.fleet.store import room
 from peer.fleet.store.disk import Disk
 from peer.fleet.store.layout import StoreLayout
 from peer.fleet.store.local.bindings import Bindings
 from peer.fleet.store.local.links import Links
 from peer.fleet.store.local.versions import VersionPaths
+from peer.fleet.store.store import ContentStore
 from peer.transfer.announce.lease import PeerLease
 from tests.sim.fleet import stories, sweep
 from tests.sim.fleet.promises import Broken, Promise

@@ -27,7 +27,7 @@ from peer.transfer.download.downloader import Cancelled
 from tests.sim.fleet.turns import wait_until
 from tests.sim.fleet.versions import PIECE, SIZE
 from tracker_raft.errors import NotFound, P2PError, Refused
-from tracker_raft.protocol.commands import ContentId
+from tracker_raft.protocol.fields import ContentId
 
 AWAY = "the origin does not answer"
 

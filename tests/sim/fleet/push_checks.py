@@ -8,7 +8,8 @@ import msgpack
 
 from tests.sim.fleet.promises import Promise, require
 from tracker_raft.errors import NotFound, OutcomeUnknown
-from tracker_raft.protocol import commands
+from tracker_raft.fleet.protocol.placements import AwaitAssignments
+from tracker_raft.fleet.protocol.staging import EndStage, Stage
 
 NAME = "m"
 """What all simulated publishers push."""
@@ -36,11 +37,11 @@ class PushChecks:
 
     def _follow(self, push, operation):
         """Trackers can tell a retry once a stage has arrived, until a commit is confirmed."""
-        if isinstance(operation, commands.Stage):
+        if isinstance(operation, Stage):
             if push.anew or push.content not in self._unfinished:
                 self._places[push.content] = push.began_s
             self._unfinished.add(push.content)
-        elif isinstance(operation, commands.EndStage) and operation.finished:
+        elif isinstance(operation, EndStage) and operation.finished:
             self._unfinished.discard(push.content)
 
     def _look(self):
@@ -111,7 +112,7 @@ class PushChecks:
         for peer, host in fleet.hosts.items():
             if given_up & fleet.operator.held_copies(peer).needed:
                 yield f"{peer} may not evict it"
-            assigned = msgpack.packb(fleet.trackers.run(commands.AwaitAssignments(peer)))
+            assigned = msgpack.packb(fleet.trackers.run(AwaitAssignments(peer)))
             if any(content in assigned for content in given_up):
                 yield f"it is still assigned to {peer}"
             if given_up & host.transfers.fetching:

@@ -21,11 +21,14 @@ from tests.sim.fleet.turns import Turns, wait_until
 from tests.sim.fleet.versions import PIECE, version
 from tests.sim.fleet.world import Fleet
 from tracker_raft.errors import NoTracker, OutcomeUnknown, P2PError
-from tracker_raft.protocol import commands
+from tracker_raft.fleet.protocol.agents import STAGE_LEASE_MS
+from tracker_raft.fleet.protocol.staging import CheckPush, CommitStage
+from tracker_raft.protocol.batches import NewFile
+from tracker_raft.protocol.operation_list import WRITES
 from tracker_raft.settings import NO_AGENT
 from tracker_raft.versions import NEWEST
 
-LEASE_S = commands.STAGE_LEASE_MS / 1000
+LEASE_S = STAGE_LEASE_MS / 1000
 FAULTS = ("killed", "killed-after", "killed-late", *FAILURES, "outage", "frozen")
 """The publisher dies before a call, before its reply, or before it arrives. Or the call fails. Or
 for longer than its lease all calls fail, or the publisher stands still."""
@@ -107,7 +110,7 @@ class _Connection(Client):
         )
         self.fails = lambda _: failure or (fault if fault in FAILURES else None)
         push.sent.append(operation)
-        if isinstance(operation, commands.CheckPush):
+        if isinstance(operation, CheckPush):
             push.began_s = push.fleet.now_s()
         try:
             return super().call(operation, **options)
@@ -136,7 +139,7 @@ class _Push(run.Push):
         source = push.peer_id, "127.0.0.1:1", push.content
         self._patiently(lambda: push.client.join(*source, complete=True, lease_s=3600))
         numbers = manifest.size, len(manifest.encode()), PIECE
-        return commands.NewFile(NAME, push.content, *numbers), lambda: ""
+        return NewFile(NAME, push.content, *numbers), lambda: ""
 
 
 class Publisher:
@@ -179,11 +182,11 @@ class Publisher:
 
     @property
     def writes(self):
-        return [one.op for one in self.sent if isinstance(one, commands.WRITES)]
+        return [one.op for one in self.sent if isinstance(one, WRITES)]
 
     @staticmethod
     def commits(operation):
-        return isinstance(operation, commands.CommitStage)
+        return isinstance(operation, CommitStage)
 
     def let_pass(self, seconds):
         until_s = self.fleet.now_s() + seconds

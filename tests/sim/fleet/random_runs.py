@@ -12,7 +12,7 @@ from tests.sim.fleet.promises import Promise, require
 from tests.sim.fleet.seeded_run import SeededRun
 from tests.sim.fleet.world import SETTLE_S
 from tracker_raft.errors import NotFound
-from tracker_raft.protocol import commands
+from tracker_raft.fleet.protocol.copies import Drain
 
 EVENTS = 60
 NAMES = "a", "b"
@@ -122,7 +122,7 @@ class RandomRun(SeededRun):
         return host, room
 
     def drain(self):
-        drain = commands.Drain(self._host().peer, undo=self._random.random() < 0.6)
+        drain = Drain(self._host().peer, undo=self._random.random() < 0.6)
         with suppress(NotFound):
             self._fleet.operator.call(drain)
         return drain

@@ -18,7 +18,7 @@ from tests.sim.fleet.host import CLUSTER
 from tests.sim.fleet.promises import Promise, require
 from tests.sim.fleet.versions import read_tree
 from tracker_raft.errors import NotFound
-from tracker_raft.protocol import commands
+from tracker_raft.fleet.protocol.turns import ReportTurn
 
 NAME = "m@stable"
 NOTICE_S = 15.0
@@ -107,7 +107,7 @@ class RolloutChecks(Checks):
 
     def after_write(self, operation, reply):
         fleet = self._fleet
-        if isinstance(operation, commands.ReportTurn) and operation.peer in fleet.hosts:
+        if isinstance(operation, ReportTurn) and operation.peer in fleet.hosts:
             turn = reply["turn"]
             fleet.note(operation.peer, operation.step, f"v{operation.version}:", turn.get("state"))
             if turn.get("granted"):

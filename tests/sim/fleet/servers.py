@@ -17,7 +17,9 @@ from tests.sim.fleet.trackers import Client, Trackers
 from tests.sim.fleet.turns import is_in_job, wait_until
 from tests.sim.fleet.world import SETTLE_S, Fleet
 from tracker_raft.errors import LocalError
-from tracker_raft.protocol import commands
+from tracker_raft.fleet.protocol.placements import AwaitAssignments
+from tracker_raft.fleet.protocol.turns import ReportTurn
+from tracker_raft.protocol.operation_list import WRITES
 from tracker_raft.versions import TURNS_SINCE
 
 FAILS, HANGS = "exit status 1: shape mismatch", "it did not end within its time limit"
@@ -149,13 +151,13 @@ class _Connection(Client):
 
     def call(self, operation, **options):
         reply, now_s = super().call(operation, **options), self._fleet.now_s
-        if isinstance(operation, commands.AwaitAssignments):
+        if isinstance(operation, AwaitAssignments):
             self.answers.append((now_s(), reply))
             while len(self.answers) > 1 and self.answers[1][0] <= now_s() - self.lag_s:
                 self.answers.popleft()
             self.failures += bool(self.lag_s)
             return self.answers[0][1]
-        if self.delay_s and is_in_job() and isinstance(operation, commands.ReportTurn):
+        if self.delay_s and is_in_job() and isinstance(operation, ReportTurn):
             since_s, agent = now_s(), self._host.core
             wait_until(lambda: now_s() >= since_s + self.delay_s or self._host.stopping is agent)
         return reply
@@ -261,7 +263,7 @@ class SwitchFleet(Fleet):
         for host in self.hosts.values():
             first = [failure]
             host.client.fails = lambda operation, first=first: (
-                first.pop() if first and isinstance(operation, commands.WRITES) else "unsent"
+                first.pop() if first and isinstance(operation, WRITES) else "unsent"
             )
 
     # -- the operator -----------------------------------------------------------------------------

@@ -14,7 +14,8 @@ from peer.fleet.store.local.versions import VersionPaths
 from tests.sim.fleet.origins import AWAY
 from tests.sim.fleet.promises import Promise, require
 from tests.sim.fleet.versions import LARGE, read_tree
-from tracker_raft.protocol import commands
+from tracker_raft.fleet.protocol.copies import RegisterAgent, ReleaseCopies
+from tracker_raft.protocol.swarm import Leave
 
 STORIES = {}
 SOON_S = 15.0
@@ -324,7 +325,7 @@ def two_hosts_evict_without_an_answer(fleet):
     def cut(versioned, hosts):
         fleet.tag(versioned)
         for host in hosts:
-            host.client.fails = lambda one: isinstance(one, commands.ReleaseCopies) and "unsent"
+            host.client.fails = lambda one: isinstance(one, ReleaseCopies) and "unsent"
 
     _two_hosts_need_room(fleet, cut)
 
@@ -336,7 +337,7 @@ def a_report_arrives_after_an_eviction(fleet):
     host.client.fails = lambda one: getattr(one, "held", ()) and not late and "late"
     first = cache(fleet, host, "m")
     fleet.run(60, lambda: fleet.counted(first))
-    host.client.fails = lambda one: isinstance(one, commands.Leave) and "unsent"
+    host.client.fails = lambda one: isinstance(one, Leave) and "unsent"
     cache(fleet, host, "other")
     fleet.trackers.deliver()
     fleet.checks.always()
@@ -431,7 +432,7 @@ def an_origin_is_away_for_a_while(fleet):
 @story
 def a_registration_arrives_after_a_restart(fleet):
     host = fleet.join("x1")
-    host.client.fails = lambda one: isinstance(one, commands.RegisterAgent) and "late"
+    host.client.fails = lambda one: isinstance(one, RegisterAgent) and "late"
     fleet.run(5)
     host.crash(None)
     host.client.fails = lambda _: None

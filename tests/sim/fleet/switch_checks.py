@@ -15,8 +15,7 @@ from tests.sim.fleet.checks import Checks
 from tests.sim.fleet.promises import Promise, require
 from tests.sim.fleet.versions import read_tree
 from tracker_raft.fleet.client.results import turn_of
-from tracker_raft.protocol import commands
-from tracker_raft.protocol.commands import TurnStep
+from tracker_raft.fleet.protocol.turns import ReportTurn, TurnStep
 
 
 class Grant(NamedTuple):
@@ -98,7 +97,7 @@ class SwitchChecks(Checks):
 
     def after_write(self, operation, reply):
         fleet = self._fleet
-        if not isinstance(operation, commands.ReportTurn) or operation.peer not in fleet.hosts:
+        if not isinstance(operation, ReportTurn) or operation.peer not in fleet.hosts:
             return
         host, name, turn = fleet.hosts[operation.peer], operation.name, turn_of(reply["turn"])
         seen = self._seen[host, name]

@@ -8,8 +8,7 @@ from peer.fleet.agent.heartbeat import LEASE_S
 from tests.sim.fleet.promises import Promise, require
 from tests.sim.fleet.servers import FAILS, HANGS
 from tests.sim.fleet.stories import SOON_S
-from tracker_raft.protocol import commands
-from tracker_raft.protocol.commands import TurnStep
+from tracker_raft.fleet.protocol.turns import ReportTurn, TurnStep
 
 STORIES = {}
 NAME = "m@stable"
@@ -56,7 +55,7 @@ def fail_step(host, step, failure):
     """Its next report of this step."""
     left = [failure]
     host.client.fails = lambda one: (
-        left.pop() if left and isinstance(one, commands.ReportTurn) and one.step == step else None
+        left.pop() if left and isinstance(one, ReportTurn) and one.step == step else None
     )
 
 

@@ -13,7 +13,8 @@ from fleet.faulty_disk import PowerCut
 from machine_driver import Driver
 
 from tests.sim.fleet.promises import Broken, Promise, require
-from tracker_raft.client import Reply, TrackerClient
+from tracker_raft.client.tracker_client import TrackerClient
+from tracker_raft.client.transport.call import Reply
 from tracker_raft.config import Address, ClientConfig
 from tracker_raft.errors import (
     Damaged,
@@ -24,11 +25,15 @@ from tracker_raft.errors import (
     P2PError,
     from_wire,
 )
+from tracker_raft.fleet.protocol.placements import AwaitAssignments
 from tracker_raft.fleet.server.read_extras import EXTENDED, with_extras
-from tracker_raft.machine import TrackerMachine
 from tracker_raft.machine.names.history import unpack
-from tracker_raft.protocol import commands
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.protocol.entries import pack_entry, pack_operation
+from tracker_raft.protocol.files import WatchChanges
+from tracker_raft.protocol.operation_list import WRITES
+from tracker_raft.protocol.swarm import Renew
+from tracker_raft.protocol.write_queue import QueueJob
 from tracker_raft.support.system.cancel import interrupting
 from tracker_raft.versions import NEWEST
 
@@ -88,23 +93,23 @@ class Trackers:
 
     def run(self, operation):
         driver = self._driver
-        if isinstance(operation, commands.AwaitAssignments):
+        if isinstance(operation, AwaitAssignments):
             while not self.machine.placements.is_settled:
                 self._apply([])
             return self.machine.placements.assignments(operation.peer)
-        if isinstance(operation, commands.QueueJob):  # so all tries of jobs can overlap
+        if isinstance(operation, QueueJob):  # so all tries of jobs can overlap
             return {"first": True}
-        if isinstance(operation, commands.Renew):
+        if isinstance(operation, Renew):
             self._apply([pack_operation(0, 0, 0, {"op": "renew", "peers": (operation.peer,)})])
             if (left_ms := self.machine.lease_left_ms(operation.peer)) is None:
                 raise NotFound(f"{operation.peer} has no lease")
             return {"lease_ms": left_ms}
-        if isinstance(operation, commands.WatchChanges):
+        if isinstance(operation, WatchChanges):
             place = operation.index, operation.position
             found, after = self.machine.changes.read(operation.prefix, place, operation.limit)
             changes = [unpack(one).to_wire() for one in found]
             return {"changes": changes, "next": after or (self.index + 1, 0)}
-        if not isinstance(operation, commands.WRITES):
+        if not isinstance(operation, WRITES):
             body = self.machine.query(operation, None, self._now_ms())
             return (
                 with_extras(operation, body, self.machine) if type(operation) in EXTENDED else body
@@ -164,7 +169,7 @@ class Client(TrackerClient):
         self.calls.append(operation.op)
         failure = self.fails(operation)
         self.failures += bool(failure)
-        is_write = isinstance(operation, commands.WRITES)
+        is_write = isinstance(operation, WRITES)
         if self.is_cut or failure:
             self._unanswered_at_s = self._trackers._now_s()
         if self.is_cut or failure == "unsent" or (failure and not is_write):

@@ -21,8 +21,8 @@ from peer.transfer.download.downloader import Cancelled, NoSource
 from tests.sim.fleet.turns import wait_until
 from tests.sim.fleet.versions import read
 from tracker_raft.errors import NotTrusted, P2PError
-from tracker_raft.protocol.commands import ContentId
 from tracker_raft.protocol.failure_phrases import NO_PEER
+from tracker_raft.protocol.fields import ContentId
 
 STALL_S = PeerLimits().stall_timeout_s
 RATE_BYTES_S = 1e8

@@ -10,7 +10,7 @@ from unittest.mock import patch
 
 from tests.sim import cluster
 from tracker_raft.errors import Damaged
-from tracker_raft.machine import TrackerMachine
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.protocol.wire import Message
 from tracker_raft.raft.election.events import Action, NodeState
 from tracker_raft.raft.election.policy import Elections

@@ -11,8 +11,8 @@ from tracker_raft.machine.access.audit import AuditTrail
 from tracker_raft.machine.access.keys import AccessTable
 from tracker_raft.machine.access.namespaces import NamespaceTable, Space
 from tracker_raft.machine.access.rollover import RolloverTable
+from tracker_raft.protocol.access import UseToken
 from tracker_raft.protocol.audit import NoteAction
-from tracker_raft.protocol.commands import UseToken
 
 
 def revoked_only_where_asked(stack: ExitStack) -> None:

@@ -7,10 +7,10 @@ from types import SimpleNamespace
 from typing import Any
 from unittest.mock import patch
 
-from tracker_raft.machine import TrackerMachine
 from tracker_raft.machine.names.registry import Registry
 from tracker_raft.machine.sessions import SessionTable
 from tracker_raft.machine.swarm.swarm_table import SwarmTable
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.raft.proposals.logical_clock import LogicalClock
 from tracker_raft.raft.proposals.pending import Pending
 from tracker_raft.raft.proposals.queue import ProposalQueue

@@ -25,7 +25,7 @@ from peer import Peer, follow
 from peer.files import failpoints
 from peer.files.scan import scan
 from tracker_raft.client import tracker_client
-from tracker_raft.cluster import Cluster
+from tracker_raft.cluster.local import Cluster
 
 pytestmark = [pytest.mark.full, pytest.mark.usefixtures("own_machine")]
 

@@ -14,10 +14,10 @@ from peer_limits import command
 from waiting import wait_until
 
 from peer import Peer
-from peer.fleet.store import ContentStore
-from tracker_raft.client import TrackerClient
+from peer.fleet.store.store import ContentStore
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.client.trust.joining import join_cluster
-from tracker_raft.cluster import Cluster
+from tracker_raft.cluster.local import Cluster
 from tracker_raft.identity.join_line import JoinLine
 
 pytestmark = [pytest.mark.full, pytest.mark.usefixtures("own_machine")]

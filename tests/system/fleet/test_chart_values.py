@@ -1,4 +1,4 @@
-"""deploy/chart takes the values that other charts have, also as a subchart and from 0.5.0."""
+"""deploy/chart takes the values that other charts have, also as a subchart."""
 
 from __future__ import annotations
 
@@ -91,7 +91,7 @@ def default():
 
 
 def test_labels_reach_every_object_and_change_nothing_immutable(found):
-    """Broken: Kubernetes refuses an upgrade from 0.5.0, or a Service loses its pods."""
+    """Broken: Kubernetes refuses an upgrade, or a Service loses its pods."""
     for name, one in found.items():
         labels = one["metadata"]["labels"]
         assert (labels["team"], labels["app.kubernetes.io/instance"]) == ("a", "p2p"), name
@@ -172,17 +172,15 @@ def test_a_nodes_files_go_to_the_chosen_user_and_no_others_do(found, tmp_path):
     assert (owners, (tmp_path / "data/foreign").stat().st_uid) == ({USER}, 10001)
 
 
-def test_reused_values_of_0_5_0_keep_the_pods_confined(default, tmp_path):
+def test_reused_values_without_security_contexts_are_refused(tmp_path):
     """Broken: 'helm upgrade --reuse-values' takes missing security contexts for removed ones."""
     chart = shutil.copytree(CHART, tmp_path / "chart")
     values = yaml.safe_load((chart / "values.yaml").read_bytes())
-    del values["enabled"], values["commonLabels"], values["image"]["digest"]
-    for component in WORKLOADS:
-        for key in (*usual(component), "podSecurityContext", "securityContext"):
-            values[component].pop(key, None)
-    del values["agents"]["volumePermissions"], values["trackers"]["env"]
+    del values["enabled"]
     (chart / "values.yaml").write_text(json.dumps(values))
-    assert objects({}, chart) == default
+    done = template({}, chart)
+    assert done.returncode != 0
+    assert "--reset-then-reuse-values" in done.stderr
 
 
 def test_it_is_a_subchart_under_an_alias(default, tmp_path):

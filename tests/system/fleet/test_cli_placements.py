@@ -12,8 +12,9 @@ from click.testing import CliRunner, Result
 
 from peer.cli import group
 from peer.fleet.agent.signers import with_signers
-from tracker_raft import AgentReport, NotFound, TrackerClient
-from tracker_raft.cluster import Cluster
+from tracker_raft import NotFound, TrackerClient
+from tracker_raft.cluster.local import Cluster
+from tracker_raft.fleet.protocol.agents import AgentReport
 
 pytestmark = pytest.mark.usefixtures("own_machine")
 SIZES = {"size": 10, "manifest_bytes": 100, "piece_bytes": 1 << 19}

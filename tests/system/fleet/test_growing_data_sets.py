@@ -13,7 +13,7 @@ import pytest
 import peer
 from bench.harness.waiting import wait_until
 from peer.fleet.loads import loading
-from peer.fleet.store import ContentStore
+from peer.fleet.store.store import ContentStore
 from peer.gateways.fsspec import filesystem
 from tracker_raft import Conflict, NotTrusted
 from tracker_raft.testing import ChaosCluster

@@ -28,9 +28,10 @@ from bench.played.host import Host
 from bench.played.loop import EventLoop
 from bench.played.tally import World
 from bench.report import page, thousands
-from tracker_raft import Cluster, TrackerClient, TurnStep
+from tracker_raft import Cluster, TrackerClient
 from tracker_raft.config import Address, MachineLimits
-from tracker_raft.protocol.commands import ReportAgent
+from tracker_raft.fleet.protocol.agents import ReportAgent
+from tracker_raft.fleet.protocol.turns import TurnStep
 
 PLACED = "model@stable"
 IDLE_S = 120.0

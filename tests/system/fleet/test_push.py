@@ -22,9 +22,9 @@ import peer
 from peer.fleet.pushing import Push, PushRequest
 from peer.fleet.pushing.decisions import is_held
 from tracker_raft import BadRequest, Conflict, NotFound, TrackerClient
-from tracker_raft.client import RolloutHost
 from tracker_raft.errors import UnknownOperation, Unsupported
 from tracker_raft.fleet.client.calls.copies import VersionCopies
+from tracker_raft.fleet.client.results import RolloutHost
 from tracker_raft.fleet.protocol.placements import RolloutState
 from tracker_raft.fleet.testing.agents import STORE_BYTES
 from tracker_raft.testing import ChaosCluster, placeholder

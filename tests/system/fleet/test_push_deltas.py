@@ -11,7 +11,7 @@ from fleet.push_driver import run
 from peer_limits import be_patient
 
 import peer
-from peer.fleet.store import ContentStore
+from peer.fleet.store.store import ContentStore
 from tracker_raft.testing import ChaosCluster
 
 

@@ -23,7 +23,7 @@ from peer.cli.group import main
 from peer.fleet.pushing import Push, PushRequest
 from peer.fleet.pushing.rollouts import moved
 from tracker_raft import BadRequest, FileRecord, OutcomeUnknown, RolloutFailed, TrackerClient
-from tracker_raft.protocol.commands import CommitStage
+from tracker_raft.fleet.protocol.staging import CommitStage
 from tracker_raft.testing import ChaosCluster
 
 pytestmark = pytest.mark.usefixtures("own_machine")

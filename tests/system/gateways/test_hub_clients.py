@@ -20,7 +20,7 @@ from bench.harness.hub import FakeHub
 from peer import Peer
 from tracker_raft import TrackerClient
 from tracker_raft.client.trust.joining import join_cluster
-from tracker_raft.cluster import Cluster
+from tracker_raft.cluster.local import Cluster
 from tracker_raft.identity.join_line import JoinLine
 from tracker_raft.origins.protocol.placed_repos import repo_name
 

@@ -9,9 +9,11 @@ from peer.fleet.agent.shared_layers import LEFT_OUT, OPEN, sharing_problem
 from peer.origins.cli_names import origin_row
 from tracker_raft import TrackerClient
 from tracker_raft.client.trust.joining import join_cluster
-from tracker_raft.cluster import Cluster
+from tracker_raft.cluster.local import Cluster
 from tracker_raft.errors import NotFound
 from tracker_raft.fleet.cli.history import print_history
+from tracker_raft.fleet.protocol.agents import AgentReport
+from tracker_raft.fleet.protocol.copies import ready_mark
 from tracker_raft.identity.join_line import JoinLine
 from tracker_raft.origins.protocol.hashed_files import hashed_draft
 from tracker_raft.origins.protocol.image_names import image_meant
@@ -23,7 +25,7 @@ from tracker_raft.origins.protocol.placed_repos import (
     repo_url,
 )
 from tracker_raft.origins.shared_layers import close_mirror
-from tracker_raft.protocol import commands
+from tracker_raft.protocol.swarm import Peers
 
 pytestmark = pytest.mark.full
 IMAGE = "oci://registry.test/team/app:1"
@@ -57,7 +59,7 @@ def test_placing_an_image_again_waits_for_a_new_answer(world):
         (name,) = (one.name for one in found.assignments)
         assert repo_url(name) == IMAGE
         revision = client.held_copies(peer).revision
-        client.report_copies(peer, revision, [], [], 0, commands.ready_mark(name, None))
+        client.report_copies(peer, revision, [], [], 0, ready_mark(name, None))
 
     for _ in range(2):
         client.place(IMAGE)
@@ -66,7 +68,7 @@ def test_placing_an_image_again_waits_for_a_new_answer(world):
         assert client.wait_for_rollout(IMAGE, deadline_s=60).is_complete
     client.place(IMAGE)
     mark = mark_of(client.assignments(peer).assignments[0].name)
-    failed = commands.AgentReport(mark, "failed", message=NO_HUB_MIRROR)
+    failed = AgentReport(mark, "failed", message=NO_HUB_MIRROR)
     agent_of(client, reports=[failed])
     assert client.rollout(IMAGE).hosts[0].message == TOO_OLD
     client.unplace(IMAGE)
@@ -95,7 +97,7 @@ def test_only_agents_get_tickets_for_layers_after_the_step(world):
     draft, name = hashed_draft(digest, 5).draft, first.bind_hash(digest, 5)
 
     def has_ticket(one):
-        return "ticket" in one.call(commands.Peers(draft, ticket=True)).body
+        return "ticket" in one.call(Peers(draft, ticket=True)).body
 
     assert has_ticket(eve)
     assert sharing_problem(first) == OPEN

@@ -16,7 +16,7 @@ from fleet.agent_world import socket_directory
 from peer_limits import command_line
 
 from peer import Peer
-from tracker_raft.cluster import Cluster
+from tracker_raft.cluster.local import Cluster
 
 pytestmark = pytest.mark.usefixtures("own_machine")
 

@@ -10,7 +10,7 @@ from peer_limits import be_patient
 from waiting import wait_until
 
 from peer import Peer, following
-from tracker_raft.cluster import Cluster
+from tracker_raft.cluster.local import Cluster
 
 pytestmark = [pytest.mark.full, pytest.mark.usefixtures("own_machine")]
 

@@ -12,8 +12,8 @@ from proposals_driver import Tracker
 from tracker_raft import versions
 from tracker_raft.config import MachineLimits
 from tracker_raft.errors import BadRequest, Unsupported
-from tracker_raft.machine import TrackerMachine
-from tracker_raft.protocol import commands
+from tracker_raft.machine.tracker_machine import TrackerMachine
+from tracker_raft.protocol.operation_list import SINCE
 from tracker_raft.raft.membership.identity import NodeHello
 
 HELLO = NodeHello("n1", "boot", "127.0.0.1:1", "birth", ("n1", "n2"))
@@ -96,7 +96,7 @@ def test_what_the_version_does_not_allow_is_refused_when_it_would_be_handed_on(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """Broken: a tracker of the release before is given an operation that stops it."""
-    monkeypatch.setitem(commands.SINCE, "fly", 2)
+    monkeypatch.setitem(SINCE, "fly", 2)
     tracker = Tracker().follow("n2")
     tracker.links.version = 1
     for word in ("publish", "fly"):

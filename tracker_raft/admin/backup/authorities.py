@@ -31,7 +31,7 @@ from tracker_raft.identity.issuer import Issuer
 from tracker_raft.identity.principal import AccessRole
 from tracker_raft.identity.secret import ClusterSecret, read_secret
 from tracker_raft.identity.signer_trust import SignerTrust
-from tracker_raft.machine import TrackerMachine
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.protocol.backup_format import MAGIC, BackupHead
 from tracker_raft.protocol.signatures import Signature
 from tracker_raft.support.arguments import checked

@@ -20,7 +20,7 @@ from tracker_raft.admin.backup.authorities import (
     write_authorities,
 )
 from tracker_raft.errors import Conflict, NotFound, P2PError
-from tracker_raft.machine import TrackerMachine
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.protocol.backup_format import BackupHead
 
 log = logging.getLogger(__name__)

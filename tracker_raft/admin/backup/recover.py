@@ -24,7 +24,8 @@ from pathlib import Path
 
 from tracker_raft.admin.backup.restore import other_name
 from tracker_raft.admin.backup.wording import naming_arguments
-from tracker_raft.cluster import Cluster, identities
+from tracker_raft.cluster import identities
+from tracker_raft.cluster.local import Cluster
 from tracker_raft.cluster.state import LAYOUT_NAME, Layout
 from tracker_raft.errors import BadRequest, Damaged, LocalError, NotFound, P2PError, Unsupported
 from tracker_raft.identity import own_clusters

@@ -37,11 +37,11 @@ from tracker_raft.config import NODE_ID
 from tracker_raft.errors import BadRequest, Damaged, LocalError, P2PError, Unsupported
 from tracker_raft.identity import credentials
 from tracker_raft.identity.secret import FAMILY
-from tracker_raft.machine import TrackerMachine
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.protocol.backup_format import HASH_BYTES, HEAD_BYTES_MAX, BackupHead
-from tracker_raft.protocol.commands import Publish
 from tracker_raft.protocol.entries import INDEX_MAX
 from tracker_raft.protocol.fields import check_int, check_tag
+from tracker_raft.protocol.files import Publish
 from tracker_raft.raft.log.directory import Directory
 from tracker_raft.raft.snapshot.file import NAME as SNAPSHOT_NAME
 from tracker_raft.raft.snapshot.file import IncomingSnapshot, Snapshot
@@ -276,7 +276,7 @@ def restore_cluster(
 ) -> Restored:
     """Create a new cluster of ``nodes`` trackers in ``directory``, for ``Cluster.up`` to start.
 
-    ``base_port`` as in :meth:`~tracker_raft.cluster.Cluster.up`. ``cluster``: its name, None: a new
+    ``base_port`` as in :meth:`~tracker_raft.Cluster.up`. ``cluster``: its name, None: a new
     one. ``secure``: give it an identity. ``authorities``: a file of
     :func:`~tracker_raft.admin.backup.authorities.save_authorities`, or a directory with such files;
     the cluster gets them, and without ``base_port`` the saved addresses. Raises :class:`Conflict`

@@ -38,10 +38,13 @@ from tracker_raft.errors import (
     P2PError,
     Unavailable,
 )
-from tracker_raft.protocol import commands
 from tracker_raft.protocol.backup_format import HASH_BYTES, MAGIC, BackupHead
+from tracker_raft.protocol.backups import BeginBackup, NoteBackup
+from tracker_raft.protocol.fields import check_content, check_int
+from tracker_raft.protocol.trackers import SnapshotPart, Status, TakeSnapshot
 from tracker_raft.support.arguments import Duration, checked, in_seconds
 from tracker_raft.support.as_json import AsJson
+from tracker_raft.support.checks import INTEGER_MAX
 from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system import locks
 from tracker_raft.support.system.durable import sync_directory
@@ -137,7 +140,7 @@ def write_backup(
         )
     index = client.list(limit=1, deadline_s=min(deadline_s, client.config.deadline_s)).index
     with contextlib.suppress(P2PError):  # a cluster that takes no writes moves no tag either
-        client.call(commands.BeginBackup(), deadline_s=min(deadline_s, NOTE_S))
+        client.call(BeginBackup(), deadline_s=min(deadline_s, NOTE_S))
     with _part_file(path) as (part, file):
         if (former := rights_at(path)) is not None:
             give_rights(file.fileno(), former)
@@ -153,7 +156,7 @@ def _note(client: TrackerClient, head: BackupHead) -> None:
     """Record the backup in the cluster. It is good all the same if that fails."""
     try:
         with if_supported():
-            client.call(commands.NoteBackup(int(head.made_s), head.index), deadline_s=NOTE_S)
+            client.call(NoteBackup(int(head.made_s), head.index), deadline_s=NOTE_S)
     except P2PError as error:
         log.warning("the backup is complete, but the cluster may not have recorded it: %s", error)
 
@@ -169,7 +172,7 @@ def take_snapshot(
     deadline = Deadline(deadline_s, client._clock)
     return client._requester.ask(
         tracker,
-        commands.TakeSnapshot(),
+        TakeSnapshot(),
         deadline,
         attempt_s=deadline_s,
         silence_s=SILENCE_S,
@@ -249,7 +252,7 @@ def _fetch(
     while deadline.left_s() > 0:
         try:
             snapshot = requester.wait(
-                commands.TakeSnapshot(index, hold=True),
+                TakeSnapshot(index, hold=True),
                 deadline,
                 attempt_s=SNAPSHOT_S,
                 silence_s=SILENCE_S,
@@ -267,11 +270,9 @@ def _copy(
 ) -> tuple[BackupHead, bytes]:
     description, where = snapshot.body, snapshot.endpoint
     try:
-        size = commands.check_int(
-            "bytes", description.get("bytes"), HASH_BYTES, commands.INTEGER_MAX
-        )
-        sha256 = commands.check_content("sha256", description.get("sha256"))
-        status = requester.ask(where, commands.Status(), deadline).body
+        size = check_int("bytes", description.get("bytes"), HASH_BYTES, INTEGER_MAX)
+        sha256 = check_content("sha256", description.get("sha256"))
+        status = requester.ask(where, Status(), deadline).body
         head = BackupHead(
             cluster=str(status["cluster"]),
             node=str(status["node"]),
@@ -292,7 +293,7 @@ def _copy(
         whole.update(packed)
         offset, tail = 0, b""
         while offset < size:
-            part = commands.SnapshotPart(sha256, offset)
+            part = SnapshotPart(sha256, offset)
             data = requester.ask(where, part, deadline).body.get("data")
             if type(data) is not bytes or not data or offset + len(data) > size:
                 raise Unavailable(f"{where} sent no part of its snapshot at byte {offset}")

@@ -8,7 +8,7 @@ from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 
 from tracker_raft.admin.doctor.cluster_checks import ClusterFacts
-from tracker_raft.client import TrackerClient
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.client.transport.clocks import read_clocks
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.cluster.status import ASK_TIMEOUT_S, NodeReport

@@ -7,13 +7,13 @@ from contextlib import suppress
 from typing import Final
 
 from tracker_raft.admin.doctor.diagnosis import Diagnosis, warning
-from tracker_raft.client import TrackerClient
 from tracker_raft.client.features import is_too_old
 from tracker_raft.client.results import KeyState
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.errors import Forbidden, NotFound, P2PError
 from tracker_raft.machine.access.keys import RENEWABLE_MS
 from tracker_raft.protocol.access import AccessRole
-from tracker_raft.protocol.commands import NamespaceRole
+from tracker_raft.protocol.namespaces import NamespaceRole
 from tracker_raft.support.output.hints import quoted_command
 from tracker_raft.support.output.units import duration
 

@@ -15,9 +15,9 @@ from operator import attrgetter
 from typing import Final
 
 from tracker_raft.errors import BadRequest
-from tracker_raft.protocol.commands import INTEGER_MAX, check_bool, check_int, check_text
-from tracker_raft.protocol.fields import brief
+from tracker_raft.protocol.fields import brief, check_bool, check_int
 from tracker_raft.protocol.wire import Message
+from tracker_raft.support.checks import INTEGER_MAX, check_text
 from tracker_raft.support.structs import dataclass
 
 TEXT_BYTES_MAX: Final = 300

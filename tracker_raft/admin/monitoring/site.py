@@ -38,7 +38,7 @@ from tracker_raft.config import is_loopback
 from tracker_raft.errors import Forbidden, P2PError
 from tracker_raft.identity.principal import AccessRole, Principal
 from tracker_raft.protocol.access import Actor
-from tracker_raft.protocol.commands import Level
+from tracker_raft.protocol.operation import Level
 from tracker_raft.support.http import exposition
 from tracker_raft.support.http.connection import HttpConnection
 from tracker_raft.support.http.documents import Document

@@ -20,8 +20,8 @@ from tracker_raft.admin.monitoring.source import TrackerParts
 from tracker_raft.admin.monitoring.swarms import SLICE_S, BusySwarms
 from tracker_raft.admin.monitoring.unseeded import UnseededNames
 from tracker_raft.admin.monitoring.verdict import judge
-from tracker_raft.machine import TrackerMachine
 from tracker_raft.machine.names.history import unpack
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.raft.status import ReplicaStatus
 from tracker_raft.support.histogram import Histogram
 from tracker_raft.support.output.elections import because

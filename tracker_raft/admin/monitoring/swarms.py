@@ -13,9 +13,9 @@ from dataclasses import asdict
 from itertools import accumulate
 from typing import Any, Final
 
-from tracker_raft.machine import TrackerMachine
 from tracker_raft.machine.swarm.overview import NamedSwarm, Overview, VersionHolder
 from tracker_raft.machine.swarm.swarm_table import SwarmSize
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.support.system.tasks import Slices
 
 SLICE: Final = 50

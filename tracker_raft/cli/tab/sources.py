@@ -16,13 +16,17 @@ from tracker_raft.cli.common import CLUSTER_MEANT
 from tracker_raft.cli.selection import cluster_meant, data_dir_meant, elsewhere
 from tracker_raft.cli.tab.segments import PAGE, next_segments, segment_of
 from tracker_raft.errors import P2PError
+from tracker_raft.origins.protocol.operations import Origins
 from tracker_raft.origins.protocol.placed_repos import is_repo
-from tracker_raft.protocol import commands
+from tracker_raft.protocol.fields import check_name
+from tracker_raft.protocol.files import List, Versions
+from tracker_raft.protocol.operation import Level, Operation
+from tracker_raft.protocol.trackers import Status
 
 ASK_S: Final = 1.0
 """The time for all requests of one completion. The user's shell waits meanwhile."""
 
-_Ask = Callable[[commands.Operation, Callable[[dict[str, Any]], Any]], Any]
+_Ask = Callable[[Operation, Callable[[dict[str, Any]], Any]], Any]
 """Runs a read, and passes the body of its reply to a function that decodes it."""
 
 
@@ -37,7 +41,7 @@ def nodes(ctx: click.Context, typed: str) -> list[str]:
     if not elsewhere(trackers):
         return [*attach(data_dir_meant(trackers)).nodes]
     with _asking(ctx) as ask:
-        return [*ask(commands.Status(), lambda body: [str(one["node"]) for one in body["members"]])]
+        return [*ask(Status(), lambda body: [str(one["node"]) for one in body["members"]])]
 
 
 def nodes_and_roles(ctx: click.Context, typed: str) -> list[str]:
@@ -57,7 +61,7 @@ def names(
     from tracker_raft.client.page_results import Page
 
     def page(after: str) -> tuple[list[str], bool]:
-        listed = ask(commands.List(typed, after, PAGE), lambda body: decode(Page, body, index=0))
+        listed = ask(List(typed, after, PAGE), lambda body: decode(Page, body, index=0))
         return [one.name for one in listed.files], listed.more
 
     name, at, _ = typed.partition("@")
@@ -65,18 +69,18 @@ def names(
         return []
     with _asking(ctx) as ask:
         if at:
-            kept = ask(commands.Versions(name), lambda body: decode_key(body, "files", Files))
+            kept = ask(Versions(name), lambda body: decode_key(body, "files", Files))
             tagged = {f"{name}@{tag}" for one in kept for tag, _ in one.tags if tags}
             return [*sorted(tagged), *(one.versioned for one in reversed(kept) if versions)]
         found = next_segments(typed, page)
         with suppress(P2PError):  # older trackers know no origins
-            bound = ask(commands.Origins(typed, limit=PAGE), _bound_names)
+            bound = ask(Origins(typed, limit=PAGE), _bound_names)
             found |= {segment_of(typed, one) for one in bound if not is_repo(one)}
     return [one if one.endswith("/") else one + ending for one in sorted(found)]
 
 
 def _bound_names(body: dict[str, Any]) -> list[str]:
-    return [commands.check_name(one["name"]) for one in body["origins"]]
+    return [check_name(one["name"]) for one in body["origins"]]
 
 
 def _value(ctx: click.Context, name: str) -> str | None:
@@ -109,5 +113,5 @@ def _asking(ctx: click.Context) -> Iterator[_Ask]:
     deadline = Deadline(ASK_S, monotonic)
     with closing(Requester(trackers, ClientConfig(), Random(), monotonic, tls)) as requester:
         yield lambda read, decode: read_reply(
-            read, requester.call(read, deadline, commands.Level.LOCAL), decode
+            read, requester.call(read, deadline, Level.LOCAL), decode
         )

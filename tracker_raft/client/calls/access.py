@@ -18,9 +18,11 @@ from tracker_raft.errors import Unsupported
 from tracker_raft.identity.credentials import Credentials
 from tracker_raft.identity.join_line import ADDRESSES_MAX, SECRET_BYTES, JoinLine, token_of
 from tracker_raft.identity.signer_trust import SignerTrust
-from tracker_raft.protocol import commands
+from tracker_raft.protocol.access import AddToken, Keys, RemoveToken, Revoke, Tokens
+from tracker_raft.protocol.audit import Audit
 from tracker_raft.protocol.changes import Place, place_of
-from tracker_raft.protocol.commands import AccessRole
+from tracker_raft.protocol.operation import Operation
+from tracker_raft.protocol.roles import AccessRole
 from tracker_raft.support.arguments import (
     Duration,
 )
@@ -31,7 +33,7 @@ JOIN_LINE_S = 900.0
 
 
 class AccessCalls:
-    """The methods of :class:`~tracker_raft.client.TrackerClient` for operators of a cluster with
+    """The methods of :class:`~tracker_raft.TrackerClient` for operators of a cluster with
     identity."""
 
     identity: Credentials | None
@@ -86,9 +88,7 @@ class AccessCalls:
             )
         choice = self.identity.signer_trust if trust is None else SignerTrust.parse(trust)
         secret = secrets.token_bytes(SECRET_BYTES)
-        wanted = commands.AddToken(
-            token_of(secret), str(role), name, uses, milliseconds("valid_s", valid_s)
-        )
+        wanted = AddToken(token_of(secret), str(role), name, uses, milliseconds("valid_s", valid_s))
         self.call(wanted, deadline_s=deadline_s)
         places = self._requester.rotation.addresses[:ADDRESSES_MAX]
         # Read last: the call may have brought new authorities.
@@ -96,13 +96,13 @@ class AccessCalls:
 
     def open_join_lines(self, *, deadline_s: Duration | None = None) -> tuple[OpenJoinLine, ...]:
         """Return the join tokens that can still be used, without their secrets."""
-        operation = commands.Tokens()
+        operation = Tokens()
         reply = self.call(operation, deadline_s=deadline_s)
         return read_key(operation, reply, "tokens", tuple[OpenJoinLine, ...])
 
     def end_join_line(self, line: bytes, *, deadline_s: Duration | None = None) -> None:
         """End the join token with this :attr:`OpenJoinLine.id`. Raises :class:`NotFound`."""
-        self.call(commands.RemoveToken(line), deadline_s=deadline_s)
+        self.call(RemoveToken(line), deadline_s=deadline_s)
 
     def certificates(self, *, deadline_s: Duration | None = None) -> Iterator[KeyState]:
         """Iterate over all keys that have a certificate or were revoked. ``deadline_s`` applies to
@@ -112,7 +112,7 @@ class AccessCalls:
     def revoke(self, key: str, *, deadline_s: Duration | None = None) -> None:
         """Refuse the key with this :attr:`KeyState.key` from now on, and end the join tokens that
         it used or made. Idempotent."""
-        self.call(commands.Revoke(key), deadline_s=deadline_s)
+        self.call(Revoke(key), deadline_s=deadline_s)
 
     def audit(
         self,
@@ -132,7 +132,7 @@ class AccessCalls:
         check_prefix(prefix)
         place: tuple[int, int] | None = (0, 0)
         while place is not None:
-            operation = commands.Audit(*place, user, prefix, milliseconds("within_s", within_s))
+            operation = Audit(*place, user, prefix, milliseconds("within_s", within_s))
             reply = self.call(operation, deadline_s=deadline_s)
             yield from read_key(operation, reply, "changes", _changes_of)
             before, place = place, read_key(operation, reply, "next", _next_of)
@@ -150,8 +150,8 @@ def _changes_of(rows: Iterable[dict[str, Any]]) -> list[AuditedChange]:
     ]
 
 
-def all_keys(call: Callable[[commands.Operation], Reply]) -> Iterator[KeyState]:
+def all_keys(call: Callable[[Operation], Reply]) -> Iterator[KeyState]:
     """Read all keys, with one ``call`` for each page."""
-    make = partial(commands.Keys, limit=KEYS_PAGE)
+    make = partial(Keys, limit=KEYS_PAGE)
     for _, page in pages(call, make, "keys", KeyState, lambda one: (one.key,)):
         yield from page

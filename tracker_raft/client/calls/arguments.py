@@ -9,8 +9,9 @@ from typing import Final, Literal, TypeAlias
 
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest
-from tracker_raft.protocol import commands
-from tracker_raft.protocol.commands import Level, parse_content_hex
+from tracker_raft.protocol.fields import content_bytes, parse_content_hex
+from tracker_raft.protocol.files import Lookup
+from tracker_raft.protocol.operation import Level
 from tracker_raft.support.arguments import (
     Duration,
     Labels,
@@ -53,10 +54,10 @@ def milliseconds(what: str, seconds: Duration) -> int:
         raise BadRequest(f"{what} is {seconds}, expected a number of seconds") from None
 
 
-def lookup_of(name_or_content: str | bytes) -> commands.Lookup:
+def lookup_of(name_or_content: str | bytes) -> Lookup:
     if isinstance(name_or_content, bytes):
-        return commands.Lookup(content=commands.content_bytes(name_or_content))
+        return Lookup(content=content_bytes(name_or_content))
     content = parse_content_hex(name_or_content)
     if content is not None:
-        return commands.Lookup(content=content)
-    return commands.Lookup(name=name_or_content)
+        return Lookup(content=content)
+    return Lookup(name=name_or_content)

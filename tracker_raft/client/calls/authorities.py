@@ -11,8 +11,8 @@ from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.transport.requester import Requester
 from tracker_raft.errors import P2PError, Unavailable, Unsupported
-from tracker_raft.protocol import commands
-from tracker_raft.protocol.rollover import RotateMode
+from tracker_raft.protocol.rollover import RotateAuthorities, RotateMode
+from tracker_raft.protocol.trackers import Status
 from tracker_raft.support.arguments import (
     Duration,
 )
@@ -28,7 +28,7 @@ Progress = Callable[[str], object]
 
 
 class AuthorityCalls:
-    """The methods of :class:`~tracker_raft.client.TrackerClient` that read and replace the
+    """The methods of :class:`~tracker_raft.TrackerClient` that read and replace the
     cluster's certificate authorities."""
 
     call: Callable[..., Reply]
@@ -38,7 +38,7 @@ class AuthorityCalls:
     def authorities(self, *, deadline_s: Duration | None = None) -> AuthorityState:
         """Return the certificate authorities of the cluster, as one tracker knows them. Raises
         :class:`Unsupported` if the cluster has no identity."""
-        operation = commands.Status()
+        operation = Status()
         reply = self.call(operation, deadline_s=deadline_s)
         return read_reply(operation, reply, authority_state)
 
@@ -58,7 +58,7 @@ class AuthorityCalls:
         known = self.authorities(deadline_s=deadline_s)
         # Another replacement may be under way. Without NOW, this call waits for the end of that.
         before = {RotateMode.NOW: known.id, RotateMode.BEGIN: known.in_use}.get(RotateMode(mode))
-        self.call(commands.RotateAuthorities(str(mode)), deadline_s=deadline_s)
+        self.call(RotateAuthorities(str(mode)), deadline_s=deadline_s)
         report("made new authorities" if mode != RotateMode.FINISH else "ends the old authorities")
         soon, reported = self._deadline(NOTICE_S), tuple[str, ...]()
         while True:
@@ -81,7 +81,7 @@ class AuthorityCalls:
         other trackers follow when they are back."""
         for address in self._requester.rotation.addresses:
             try:
-                body = self._requester.ask(address, commands.Status(), self._deadline(ASK_S)).body
+                body = self._requester.ask(address, Status(), self._deadline(ASK_S)).body
                 found = body["authorities"]
             except P2PError, KeyError:
                 continue

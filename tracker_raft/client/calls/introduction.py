@@ -22,8 +22,16 @@ from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest, Conflict, Forbidden, P2PError, Unavailable
 from tracker_raft.identity.credentials import der_of
 from tracker_raft.identity.join_line import SECRET_BYTES, JoinLine, token_of
-from tracker_raft.protocol import commands
-from tracker_raft.protocol.commands import AccessRole, IdentityMode, Operation
+from tracker_raft.protocol.access import (
+    AddToken,
+    IdentityMode,
+    ObtainIdentity,
+    ReadAuthority,
+    SetIdentity,
+)
+from tracker_raft.protocol.operation import Operation
+from tracker_raft.protocol.roles import AccessRole
+from tracker_raft.protocol.trackers import Status
 from tracker_raft.support.arguments import (
     Duration,
 )
@@ -56,7 +64,7 @@ class _Tracker:
 
 
 class IntroductionCalls:
-    """The methods of :class:`~tracker_raft.client.TrackerClient` for a cluster that gets an
+    """The methods of :class:`~tracker_raft.TrackerClient` for a cluster that gets an
     identity."""
 
     call: Callable[..., Reply]
@@ -74,7 +82,7 @@ class IntroductionCalls:
         """
         deadline, report = self._deadline(deadline_s), progress or (lambda text: None)
         try:
-            self.call(commands.SetIdentity(IdentityMode.OFFERED.value), deadline_s=deadline_s)
+            self.call(SetIdentity(IdentityMode.OFFERED.value), deadline_s=deadline_s)
         except Forbidden as error:  # of a client without a certificate
             raise Conflict(f"the cluster requires certificates already ({error})") from error
         trackers = self._trackers(deadline)
@@ -123,7 +131,7 @@ class IntroductionCalls:
                 f"clients without a certificate are connected from {', '.join(sorted(hosts))}; "
                 f"nothing was changed. Let them join first, or cut them off with --force"
             )
-        self.call(commands.SetIdentity(IdentityMode.REQUIRED.value), deadline_s=deadline_s)
+        self.call(SetIdentity(IdentityMode.REQUIRED.value), deadline_s=deadline_s)
 
     def _trackers(self, deadline: Deadline) -> Sequence[_Tracker]:
         """Return all members, sorted by id, each with its status. Raises :class:`NoLeader`."""
@@ -135,23 +143,23 @@ class IntroductionCalls:
             except BadRequest:
                 raise Unavailable(f"the address of {row['node']} is not known yet") from None
             with suppress(P2PError):
-                said = self._ask(address, commands.Status(), deadline, STATUS_S).body
+                said = self._ask(address, Status(), deadline, STATUS_S).body
             found.append(_Tracker(str(row["node"]), address, said))
         return sorted(found, key=lambda one: one.node)
 
     def _line_for(self, tracker: _Tracker, host: Address, deadline: Deadline) -> str:
         """A join line for ``tracker``, which ``host`` admits."""
-        reply = self._ask(host, commands.ReadAuthority(), deadline, STATUS_S)
+        reply = self._ask(host, ReadAuthority(), deadline, STATUS_S)
         authority = hashlib.sha256(der_of(reply.body["trackers"])).digest()
         secret, role = secrets.token_bytes(SECRET_BYTES), AccessRole.TRACKER.value
         self.call(
-            commands.AddToken(token_of(secret), role, tracker.node, 1, LINE_MS),
+            AddToken(token_of(secret), role, tracker.node, 1, LINE_MS),
             deadline_s=deadline.seconds,
         )
         return str(JoinLine((host,), authority, secret))
 
     def _obtain(self, tracker: _Tracker, line: str, deadline: Deadline) -> None:
-        self._ask(tracker.address, commands.ObtainIdentity(line), deadline, OBTAIN_S)
+        self._ask(tracker.address, ObtainIdentity(line), deadline, OBTAIN_S)
 
     def _ask(
         self, address: Address, operation: Operation, deadline: Deadline, within_s: float

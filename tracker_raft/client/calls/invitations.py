@@ -11,7 +11,8 @@ from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.transport.requester import Requester
 from tracker_raft.config import Address, ClientConfig
 from tracker_raft.errors import P2PError
-from tracker_raft.protocol import commands
+from tracker_raft.protocol.fields import check_peer
+from tracker_raft.protocol.swarm import Invitations, Invite, check_token
 from tracker_raft.support.arguments import Duration, checked_with_hint
 
 ASK_S = 1.0
@@ -44,7 +45,7 @@ class InvitationStream:
     """Receives the invitations of one peer. One thread waits; any thread may :meth:`close` it."""
 
     def __init__(self, requester: Requester, peer: str, config: ClientConfig) -> None:
-        self.peer = commands.check_peer(peer)
+        self.peer = check_peer(peer)
         self._requester = requester
         self._config = config
 
@@ -55,7 +56,7 @@ class InvitationStream:
         :class:`~tracker_raft.errors.LocalError` once this is closed, and
         :class:`~tracker_raft.errors.Unavailable`.
         """
-        operation = commands.Invitations(self.peer, round(WAIT_S * 1000))
+        operation = Invitations(self.peer, round(WAIT_S * 1000))
         reply = self._requester.wait(
             operation,
             Deadline(WAIT_S + OUTAGE_S),
@@ -73,7 +74,7 @@ class InvitationStream:
 
 
 class InvitingCalls:
-    """The methods of :class:`~tracker_raft.client.TrackerClient` for unreachable peers."""
+    """The methods of :class:`~tracker_raft.TrackerClient` for unreachable peers."""
 
     config: ClientConfig
     _requester: Requester
@@ -102,7 +103,7 @@ class InvitingCalls:
         left, asked = tuple(peers), list[str]()
         taken, refusal = False, P2PError("no tracker was tried")
         for tracker in self._requester.rotation.addresses:
-            operation = commands.Invite(left, str(address), token)
+            operation = Invite(left, str(address), token)
             try:
                 reply = self._requester.ask(
                     tracker, operation, deadline.within(ASK_S), silence_s=self._requester.silence_s
@@ -130,6 +131,6 @@ class InvitingCalls:
 
 def _invitations(found: Sequence[tuple[str, bytes]]) -> tuple[Invitation, ...]:
     return tuple(
-        Invitation(Address.parse(address), commands.check_token(token))
+        Invitation(Address.parse(address), check_token(token))
         for address, token in found[:INVITATIONS_MAX]
     )

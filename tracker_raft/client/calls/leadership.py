@@ -8,7 +8,7 @@ from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.transport.requester import Requester
 from tracker_raft.config import Address
 from tracker_raft.errors import NoLeader, OutcomeUnknown, P2PError, Unavailable
-from tracker_raft.protocol import commands
+from tracker_raft.protocol.trackers import Status, TransferLeadership
 
 ASK_S = 1.0
 """Time for one tracker to return its status, before the others are asked again."""
@@ -26,7 +26,7 @@ def find_leader(requester: Requester, deadline: Deadline) -> tuple[Address, dict
     the trackers name a leader and one of them does not answer, all are asked again. A tracker
     with another history than the client's present one belongs to another cluster, and is ignored.
     """
-    first = requester.call(commands.Status(), deadline)  # it has the addresses of all trackers
+    first = requester.call(Status(), deadline)  # it has the addresses of all trackers
     is_led = bool(first.body.get("leader"))
     while True:
         said, problems = _ask_all(requester, deadline)
@@ -65,7 +65,7 @@ def _ask_all(
         for address in [one for one in addresses if one not in said]:
             try:
                 within = deadline.within(ASK_S)
-                reply = requester.ask(address, commands.Status(), within, silence_s=silence_s)
+                reply = requester.ask(address, Status(), within, silence_s=silence_s)
             except P2PError as error:
                 problems.setdefault(address, f"{address}: {error.message}")
             else:
@@ -116,7 +116,7 @@ def transfer(requester: Requester, to: str | None, deadline: Deadline) -> str:
 def _ask_to_transfer(
     requester: Requester, address: Address, to: str | None, deadline: Deadline
 ) -> str:
-    request = commands.TransferLeadership(to)
+    request = TransferLeadership(to)
     reply = requester.ask(address, request, deadline, attempt_s=deadline.left_s())
     leader = reply.body.get("leader")
     if not isinstance(leader, str):

@@ -35,14 +35,17 @@ from tracker_raft.errors import (
     P2PError,
     Unavailable,
 )
-from tracker_raft.protocol import commands
-from tracker_raft.protocol.commands import INTEGER_MAX, AccessRole, Operation, check_int
-from tracker_raft.protocol.fields import LAG_MAX
+from tracker_raft.protocol.access import Revoke
+from tracker_raft.protocol.fields import LAG_MAX, check_int
+from tracker_raft.protocol.operation import Operation
 from tracker_raft.protocol.plain_words import in_words
+from tracker_raft.protocol.roles import AccessRole
+from tracker_raft.protocol.trackers import AddNode, RemoveNode, Status
 from tracker_raft.support.arguments import (
     Duration,
 )
 from tracker_raft.support.as_json import AsJson
+from tracker_raft.support.checks import INTEGER_MAX
 from tracker_raft.support.structs import dataclass
 
 ATTEMPT_S = 2.0
@@ -85,7 +88,7 @@ class MemberState(AsJson):
 
 
 class MemberCalls:
-    """The methods of :class:`~tracker_raft.client.TrackerClient` for members."""
+    """The methods of :class:`~tracker_raft.TrackerClient` for members."""
 
     _requester: Requester
     _deadline: Callable[[Duration | None], Deadline]
@@ -124,7 +127,7 @@ class MemberCalls:
         :class:`OutcomeUnknown`, repeat the call.
         """
         report = progress or (lambda text: None)
-        _change(self._requester, commands.RemoveNode(node), self._deadline(deadline_s), report)
+        _change(self._requester, RemoveNode(node), self._deadline(deadline_s), report)
         report(f"{node} is removed")
 
     def replace_node(
@@ -143,7 +146,7 @@ class MemberCalls:
         :class:`NotFound`, before any step, if ``node`` is not a member.
         """
         address = address_of(endpoint)
-        removal = commands.RemoveNode(node)
+        removal = RemoveNode(node)
         deadline, requester = self._deadline(deadline_s), self._requester
         report = progress or (lambda text: None)
         status = _status(requester, address, deadline)
@@ -176,7 +179,7 @@ def _status(requester: Requester, address: Address, deadline: Deadline) -> dict[
     while True:
         try:
             left_s = deadline.left_s()
-            return requester.ask(address, commands.Status(), deadline, attempt_s=left_s).body
+            return requester.ask(address, Status(), deadline, attempt_s=left_s).body
         except OtherFounding as error:
             raise _of_another_cluster(address) from error
         except NoTracker as error:
@@ -282,7 +285,7 @@ def _revoke_former_keys(
     if not any(one.key == own and one.line for one in named):
         for one in named:
             if one.key != own and not one.revoked:
-                requester.call(commands.Revoke(one.key), deadline)
+                requester.call(Revoke(one.key), deadline)
                 report(f"the key of the old {one.name} is revoked")
 
 
@@ -311,7 +314,7 @@ def _add(requester: Requester, address: Address, deadline: Deadline, report: Pro
                 f"with an empty directory, and with the cluster's secret or --join"
             )
     birth = str(status.get("birth") or "")
-    operation = commands.AddNode(node, birth, str(status["raft"]), str(status["endpoint"]))
+    operation = AddNode(node, birth, str(status["raft"]), str(status["endpoint"]))
     _change(requester, operation, deadline, report)
     report(f"{node} is added as a learner")
     _revoke_former_keys(requester, status, deadline, report)

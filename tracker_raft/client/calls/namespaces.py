@@ -9,8 +9,20 @@ from tracker_raft.client.calls.pages import pages
 from tracker_raft.client.decoding import Seconds, read_key, read_reply
 from tracker_raft.client.results import NamespaceMember, NamespaceState, RequestedRole
 from tracker_raft.client.transport.call import Reply
-from tracker_raft.protocol import commands
-from tracker_raft.protocol.commands import NamespaceRole
+from tracker_raft.protocol.access import check_key
+from tracker_raft.protocol.namespaces import (
+    CloseNamespace,
+    CreateNamespace,
+    DissolveNamespace,
+    GiveNamespace,
+    Grant,
+    LeaveNamespace,
+    NamespaceMembers,
+    NamespaceRole,
+    Namespaces,
+)
+from tracker_raft.protocol.operation import Operation
+from tracker_raft.protocol.role_requests import AnswerRequest, RequestRole, RoleRequests
 from tracker_raft.support.arguments import (
     Duration,
 )
@@ -19,7 +31,7 @@ PAGE = 500
 
 
 class NamespaceCalls:
-    """The methods of :class:`~tracker_raft.client.TrackerClient` for namespaces. The namespace of a
+    """The methods of :class:`~tracker_raft.TrackerClient` for namespaces. The namespace of a
     name is its first segment.
 
     A user is given by name, or by 8 or more digits of a key id.
@@ -36,7 +48,7 @@ class NamespaceCalls:
         Only operators can name another owner, or create a namespace that has names. Raises
         :class:`Conflict` if it exists.
         """
-        operation = commands.CreateNamespace(namespace, owner)
+        operation = CreateNamespace(namespace, owner)
         return _key_of(operation, self.call(operation, deadline_s=deadline_s))
 
     def grant(
@@ -49,7 +61,7 @@ class NamespaceCalls:
     ) -> str:
         """Give ``user`` a role in a namespace, in place of an earlier one. Returns the user's key
         id."""
-        operation = commands.Grant(namespace, user, str(role))
+        operation = Grant(namespace, user, str(role))
         return _key_of(operation, self.call(operation, deadline_s=deadline_s))
 
     def ungrant(self, namespace: str, user: str, *, deadline_s: Duration | None = None) -> str:
@@ -61,13 +73,13 @@ class NamespaceCalls:
     ) -> str:
         """Make ``user`` an owner in place of this client, which becomes a publisher. Returns the
         user's key id."""
-        operation = commands.GiveNamespace(namespace, user)
+        operation = GiveNamespace(namespace, user)
         return _key_of(operation, self.call(operation, deadline_s=deadline_s))
 
     def leave_namespace(self, namespace: str, *, deadline_s: Duration | None = None) -> None:
         """End the role of this client. Raises :class:`Conflict` for the last owner, and
         :class:`NotFound` without a role."""
-        self.call(commands.LeaveNamespace(namespace), deadline_s=deadline_s)
+        self.call(LeaveNamespace(namespace), deadline_s=deadline_s)
 
     def request_role(
         self,
@@ -83,7 +95,7 @@ class NamespaceCalls:
         :class:`Conflict` if this client has the role, or was refused lately, and
         :class:`LimitReached`.
         """
-        operation = commands.RequestRole(namespace, str(role), message)
+        operation = RequestRole(namespace, str(role), message)
         reply = self.call(operation, deadline_s=deadline_s)
         return read_key(operation, reply, "ttl_ms", Seconds)
 
@@ -94,7 +106,7 @@ class NamespaceCalls:
         that it may answer. ``namespace`` limits them to one namespace. ``deadline_s`` applies to
         each page."""
         call = partial(self.call, deadline_s=deadline_s)
-        make = partial(commands.RoleRequests, namespace, limit=PAGE)
+        make = partial(RoleRequests, namespace, limit=PAGE)
         for _, page in pages(call, make, "requests", RequestedRole, _place_of):
             yield from page
 
@@ -108,7 +120,7 @@ class NamespaceCalls:
     ) -> NamespaceMember:
         """Give ``user`` the role that they asked for. Raises :class:`Conflict` if that is more than
         ``role``, and :class:`NotFound` if they do not ask."""
-        operation = commands.AnswerRequest(namespace, user, str(role))
+        operation = AnswerRequest(namespace, user, str(role))
         return read_reply(operation, self.call(operation, deadline_s=deadline_s), NamespaceMember)
 
     def refuse_request(
@@ -116,26 +128,26 @@ class NamespaceCalls:
     ) -> NamespaceMember:
         """Refuse a request. ``user`` cannot repeat it before it ends. Returns who asked, and for
         which role."""
-        operation = commands.AnswerRequest(namespace, user)
+        operation = AnswerRequest(namespace, user)
         return read_reply(operation, self.call(operation, deadline_s=deadline_s), NamespaceMember)
 
     def close_namespace(self, namespace: str, *, deadline_s: Duration | None = None) -> None:
         """Show the names of a namespace only to those with a role there."""
-        self.call(commands.CloseNamespace(namespace), deadline_s=deadline_s)
+        self.call(CloseNamespace(namespace), deadline_s=deadline_s)
 
     def open_namespace(self, namespace: str, *, deadline_s: Duration | None = None) -> None:
         """Show the names of a namespace to all."""
-        self.call(commands.CloseNamespace(namespace, False), deadline_s=deadline_s)
+        self.call(CloseNamespace(namespace, False), deadline_s=deadline_s)
 
     def dissolve_namespace(self, namespace: str, *, deadline_s: Duration | None = None) -> None:
         """End a namespace. Its names stay, and all may see them and publishers write them."""
-        self.call(commands.DissolveNamespace(namespace), deadline_s=deadline_s)
+        self.call(DissolveNamespace(namespace), deadline_s=deadline_s)
 
     def namespaces(self, *, deadline_s: Duration | None = None) -> Iterator[NamespaceState]:
         """Iterate over the created namespaces that this client may see. ``deadline_s`` applies to
         each page."""
         call = partial(self.call, deadline_s=deadline_s)
-        make = partial(commands.Namespaces, limit=PAGE)
+        make = partial(Namespaces, limit=PAGE)
         for _, page in pages(call, make, "namespaces", NamespaceState, lambda one: (one.name,)):
             yield from page
 
@@ -144,13 +156,13 @@ class NamespaceCalls:
     ) -> tuple[NamespaceMember, ...]:
         """Return the users who have a role in a namespace. Raises :class:`NotFound` if nobody
         created it."""
-        operation = commands.NamespaceMembers(namespace)
+        operation = NamespaceMembers(namespace)
         reply = self.call(operation, deadline_s=deadline_s)
         return read_key(operation, reply, "members", tuple[NamespaceMember, ...])
 
 
-def _key_of(operation: commands.Operation, reply: Reply) -> str:
-    return read_key(operation, reply, "key", commands.check_key)
+def _key_of(operation: Operation, reply: Reply) -> str:
+    return read_key(operation, reply, "key", check_key)
 
 
 def _place_of(request: RequestedRole) -> tuple[str]:

@@ -8,7 +8,8 @@ from typing import Any
 from tracker_raft.client.decoding import Kind, decoder, read_key, read_reply
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.errors import BadRequest
-from tracker_raft.protocol.commands import Operation, check_name
+from tracker_raft.protocol.fields import check_name
+from tracker_raft.protocol.operation import Operation
 
 
 def pages[T](

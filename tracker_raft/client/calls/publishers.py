@@ -29,8 +29,9 @@ from tracker_raft.errors import (
 )
 from tracker_raft.identity.credentials import Credentials
 from tracker_raft.identity.signer_trust import SignerTrust
-from tracker_raft.protocol import commands
-from tracker_raft.protocol.commands import FileRecord, NamespaceRole, PublisherList, namespace_of
+from tracker_raft.protocol.namespaces import NamespaceRole, check_namespace, namespace_of
+from tracker_raft.protocol.publishers import PublisherList, ReadPublishers, SignPublishers
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.protocol.signatures import Signature
 from tracker_raft.support.arguments import (
     Duration,
@@ -45,7 +46,7 @@ Keys = str | Sequence[str]
 
 
 class PublisherCalls:
-    """The methods of :class:`~tracker_raft.client.TrackerClient` for lists of publishers. Roles
+    """The methods of :class:`~tracker_raft.TrackerClient` for lists of publishers. Roles
     decide what the trackers accept; the list decides what hosts do."""
 
     call: Callable[..., Reply]
@@ -62,7 +63,7 @@ class PublisherCalls:
     ) -> tuple[PublisherList, ...]:
         """Return a namespace's signed lists of publishers as the trackers have them, the newest
         last. They are not verified."""
-        operation = commands.ReadPublishers(namespace)
+        operation = ReadPublishers(namespace)
 
         def read(body: dict[str, Any]) -> tuple[PublisherList, ...]:
             return tuple(PublisherList.parse(namespace, data) for data in body["lists"])
@@ -94,7 +95,7 @@ class PublisherCalls:
 
         Raises :class:`NotTrusted` if the present list cannot be verified, and :class:`Forbidden`.
         """
-        commands.check_namespace(namespace)
+        check_namespace(namespace)
         *given, roots = (
             [*map(listing.check_given, signers_of(keys))]
             for keys in (publishers, owners, remove, void, signed_by)
@@ -141,7 +142,7 @@ class PublisherCalls:
         new = self._signed.list_of(keys, before.version + 1, max(before.time_ms, stored_ms))
         anew = bool(stored) and (base is None or own not in stored[-1].owners)
         self.call(
-            commands.SignPublishers(namespace, new.signature.packed(), new.body(), stored_ms, anew),
+            SignPublishers(namespace, new.signature.packed(), new.body(), stored_ms, anew),
             deadline_s=end.rest(),
         )
         vouchers = [one for one in (base.vouchers if base else ()) if one != own]

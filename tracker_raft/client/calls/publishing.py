@@ -14,12 +14,9 @@ from tracker_raft.client.results import Published
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.errors import Conflict, P2PError, Unavailable
-from tracker_raft.protocol import commands
-from tracker_raft.protocol.commands import (
-    FileRecord,
-    NewFile,
-    content_bytes,
-)
+from tracker_raft.protocol.batches import NewFile, PublishMany
+from tracker_raft.protocol.fields import content_bytes
+from tracker_raft.protocol.files import Publish, PublishIf
 from tracker_raft.protocol.meta import (
     LIVE_KEY,
     Meta,
@@ -29,6 +26,7 @@ from tracker_raft.protocol.meta import (
     meta_text,
     meta_unsupported,
 )
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.arguments import (
     Duration,
     Size,
@@ -40,7 +38,7 @@ if TYPE_CHECKING:
 
 
 class PublishingCalls:
-    """The methods of :class:`~tracker_raft.client.TrackerClient` that publish."""
+    """The methods of :class:`~tracker_raft.TrackerClient` that publish."""
 
     call: Callable[..., Reply]
     _deadline: Callable[..., Deadline]
@@ -122,7 +120,7 @@ class PublishingCalls:
         manifest_bytes = in_bytes(manifest_bytes)
         piece_bytes = in_bytes(piece_bytes)
         text = "" if meta is None else meta_text(given_meta(meta))
-        operation = commands.Publish(
+        operation = Publish(
             name,
             content_bytes(content),
             size,
@@ -155,7 +153,7 @@ class PublishingCalls:
         self.require_meta(meta, deadline_s=deadline.rest())
         return deadline.rest()
 
-    def _publish(self, operation: commands.Publish, deadline_s: Duration | None) -> Published:
+    def _publish(self, operation: Publish, deadline_s: Duration | None) -> Published:
         reply = self._write(operation, deadline_s)
         return read_reply(operation, reply, Published, at=(reply.index, reply.position))
 
@@ -178,7 +176,7 @@ class PublishingCalls:
         given; :meth:`lookup` has their time, publisher and metadata.
         """
         given = given_meta(meta)
-        operation = commands.PublishMany.of(files, meta_text(given))
+        operation = PublishMany.of(files, meta_text(given))
         if given:
             deadline_s = self._rest_after_check(meta, deadline_s)
         reply = self._write(operation, deadline_s)
@@ -206,8 +204,8 @@ def _record_of(file: NewFile, version: object, meta: Meta, about: dict[str, Any]
 
 
 def with_other_mark(
-    client: PublishingCalls, operation: commands.Publish, newest: FileRecord
-) -> commands.Publish | None:
+    client: PublishingCalls, operation: Publish, newest: FileRecord
+) -> Publish | None:
     """Return the write that adds or removes the mark of a live share, if ``operation`` differs from
     ``newest`` in nothing else. It needs no ``replace``, unless that is another person's version."""
     if newest.is_live == (LIVE_KEY in meta_of_text(operation.meta)):
@@ -226,7 +224,7 @@ def with_other_mark(
 
 def publish_if(
     client: TrackerClient,
-    plain: commands.Publish,
+    plain: Publish,
     expected: int,
     tag: str | None,
     deadline_s: Duration | None = None,
@@ -234,7 +232,7 @@ def publish_if(
     """Replace the files of a name and move ``tag`` to them, in one step. Raise :class:`Conflict`
     instead unless the tag, or else the name, is at the version ``expected``."""
     terms = {"replace": True, "expected": expected, "tag": tag or ""}
-    operation = commands.PublishIf.from_wire(plain.to_wire() | terms)
+    operation = PublishIf.from_wire(plain.to_wire() | terms)
     deadline = client._deadline(deadline_s)
     with conditionally(client, deadline.rest()):
         published = client._publish(operation, deadline.rest())
@@ -246,7 +244,7 @@ def publish_if(
     return dataclasses.replace(published, file=tagged.file)
 
 
-def publish_after(client: PublishingCalls, operation: commands.Publish, newest: int) -> Published:
+def publish_after(client: PublishingCalls, operation: Publish, newest: int) -> Published:
     """Run ``operation`` only while ``newest`` is the name's newest version, or else raise
     :class:`Conflict`. It needs cluster version 7. 0 sets no condition."""
     return client._publish(dataclasses.replace(operation, expected_newest=newest), None)

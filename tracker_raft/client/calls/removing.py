@@ -9,7 +9,9 @@ from typing import TYPE_CHECKING
 from tracker_raft.client.calls.conditions import conditionally, target_of
 from tracker_raft.client.decoding import Files, read_key
 from tracker_raft.errors import BadRequest
-from tracker_raft.protocol.commands import FileRecord, Remove, RemoveIf, split_reference
+from tracker_raft.protocol.fields import split_reference
+from tracker_raft.protocol.files import Remove, RemoveIf
+from tracker_raft.protocol.records import FileRecord
 
 if TYPE_CHECKING:
     from tracker_raft.client.references import Reference

@@ -14,8 +14,11 @@ from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.config import ClientConfig
 from tracker_raft.errors import BadArgument
-from tracker_raft.protocol import commands
-from tracker_raft.protocol.commands import FileRecord, Level, split_reference
+from tracker_raft.protocol.fields import split_reference
+from tracker_raft.protocol.files import Versions
+from tracker_raft.protocol.operation import Level
+from tracker_raft.protocol.records import FileRecord
+from tracker_raft.protocol.retention import Retention, SetRetention, Tag, Untag
 from tracker_raft.protocol.wide_tags import explaining_older_trackers
 from tracker_raft.support.arguments import (
     Duration,
@@ -24,7 +27,7 @@ from tracker_raft.support.arguments import (
 
 
 class RetentionCalls:
-    """The methods of :class:`~tracker_raft.client.TrackerClient` for versions, tags and retention.
+    """The methods of :class:`~tracker_raft.TrackerClient` for versions, tags and retention.
 
     They raise :class:`~tracker_raft.errors.Unsupported` while a tracker of the cluster runs a
     release before 0.2.0.
@@ -71,7 +74,7 @@ class RetentionCalls:
             self.config.deadline_s if deadline_s is None else in_seconds(deadline_s)
         )
         while True:
-            operation = commands.Versions(name_of(name), found[0].version if found else 0)
+            operation = Versions(name_of(name), found[0].version if found else 0)
             left_s = deadline.rest() if found else deadline_s
             reply = self.call(operation, level=level, deadline_s=left_s)
             found = (page := read_key(operation, reply, "files", Files)) + found
@@ -131,10 +134,10 @@ class RetentionCalls:
             raise BadArgument(f"{name!r} and version={version} both name a version; omit one")
         if isinstance(which, str):
             which = self.lookup(name, deadline_s=deadline_s).version
-        move = commands.Tag(bare, tag, which or version or 0, expected, expected_content=content)
+        move = Tag(bare, tag, which or version or 0, expected, expected_content=content)
         return self._tag(move, deadline_s)
 
-    def _tag(self, operation: commands.Tag, deadline_s: Duration | None) -> Tagged:
+    def _tag(self, operation: Tag, deadline_s: Duration | None) -> Tagged:
         with explaining_older_trackers(operation):
             reply = self._write(operation, deadline_s)
         return read_reply(operation, reply, Tagged)
@@ -182,7 +185,7 @@ class RetentionCalls:
             expected = which
         if tag is None:
             raise BadArgument(f"{name!r} names no tag; pass '{bare}@TAG'")
-        operation = commands.Untag(bare, tag, expected, content)
+        operation = Untag(bare, tag, expected, content)
         reply = self.call(operation, deadline_s=deadline_s)
         return read_key(operation, reply, "file", FileRecord)
 
@@ -190,7 +193,7 @@ class RetentionCalls:
         self, *, level: LevelOrWord = Level.LINEARIZABLE, deadline_s: Duration | None = None
     ) -> RetentionPolicy:
         """Return the retention policy of the cluster."""
-        operation = commands.Retention()
+        operation = Retention()
         reply = self.call(operation, level=level, deadline_s=deadline_s)
         return read_reply(operation, reply, RetentionPolicy)
 
@@ -231,6 +234,6 @@ class RetentionCalls:
                 ("remove_unseeded_after_s", remove_unseeded_after_s),
             )
         )
-        operation = commands.SetRetention(versions_kept, mark_ms, remove_ms, bool(versions_kept))
+        operation = SetRetention(versions_kept, mark_ms, remove_ms, bool(versions_kept))
         reply = self.call(operation, deadline_s=deadline_s)
         return read_reply(operation, reply, RetentionPolicy)

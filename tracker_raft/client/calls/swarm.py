@@ -14,14 +14,16 @@ from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.config import Address
 from tracker_raft.identity.tickets import Tickets
-from tracker_raft.protocol import commands
-from tracker_raft.protocol.commands import FileRecord, Level, check_key, content_bytes
-from tracker_raft.protocol.fields import parse_content_hex
+from tracker_raft.protocol.access import check_key
+from tracker_raft.protocol.fields import check_int, content_bytes, parse_content_hex
+from tracker_raft.protocol.operation import Level
+from tracker_raft.protocol.records import FileRecord
+from tracker_raft.protocol.swarm import Complete, Join, JoinMany, Leave, Peers, Renew
 from tracker_raft.support.arguments import Duration
 
 
 class SwarmCalls:
-    """The methods of :class:`~tracker_raft.client.TrackerClient` for swarms."""
+    """The methods of :class:`~tracker_raft.TrackerClient` for swarms."""
 
     call: Callable[..., Reply]
     lookup: Callable[..., FileRecord]
@@ -49,7 +51,7 @@ class SwarmCalls:
         With a certificate, ``peer`` must end with the ``peer_suffix`` of its owner
         (:class:`~tracker_raft.identity.principal.Principal`).
         """
-        operation = commands.Join(
+        operation = Join(
             peer,
             str(address),
             content_bytes(content),
@@ -78,7 +80,7 @@ class SwarmCalls:
         :class:`Unsupported` or :class:`UnknownOperation` before cluster version 8.
         """
         lease_ms = milliseconds("lease_s", lease_s)
-        operation = commands.JoinMany(
+        operation = JoinMany(
             peer, str(address), tuple(contents), complete, zone, lease_ms, continues
         )
 
@@ -86,7 +88,7 @@ class SwarmCalls:
             if self.tickets is not None:
                 learn_tickets(self.tickets, body)
             granted_s = decode_key(body, "lease_ms", Seconds)
-            return granted_s, commands.check_int("joined", body["joined"], 1, len(contents))
+            return granted_s, check_int("joined", body["joined"], 1, len(contents))
 
         return read_reply(operation, self.call(operation, deadline_s=deadline_s), read)
 
@@ -94,14 +96,14 @@ class SwarmCalls:
         self, peer: str, content: bytes | str, *, deadline_s: Duration | None = None
     ) -> None:
         """Announce that ``peer`` has all of ``content``. Raises :class:`NotFound`: join first."""
-        self.call(commands.Complete(peer, content_bytes(content)), deadline_s=deadline_s)
+        self.call(Complete(peer, content_bytes(content)), deadline_s=deadline_s)
 
     def leave(
         self, peer: str, content: bytes | str = b"", *, deadline_s: Duration | None = None
     ) -> int:
         """Remove ``peer`` from the swarm of ``content``, or from all; returns the number of
         swarms."""
-        operation = commands.Leave(peer, b"" if content == b"" else content_bytes(content))
+        operation = Leave(peer, b"" if content == b"" else content_bytes(content))
         reply = self.call(operation, deadline_s=deadline_s)
         return read_key(operation, reply, "left", int)
 
@@ -110,11 +112,9 @@ class SwarmCalls:
 
         Raises :class:`NotFound` if there is no lease: join again.
         """
-        return self._lease(commands.Renew(peer), deadline_s)
+        return self._lease(Renew(peer), deadline_s)
 
-    def _lease(
-        self, operation: commands.Join | commands.Renew, deadline_s: Duration | None
-    ) -> float:
+    def _lease(self, operation: Join | Renew, deadline_s: Duration | None) -> float:
         reply = self.call(operation, deadline_s=deadline_s)
         if self.tickets is not None:
             read_reply(operation, reply, partial(learn_tickets, self.tickets))
@@ -171,7 +171,7 @@ class SwarmCalls:
         level = level or Level.LOCAL
         found, tickets = content_bytes(content), self.tickets
         due = tickets is not None and tickets.is_due(found)
-        operation = commands.Peers(found, limit, skip, due, zone)
+        operation = Peers(found, limit, skip, due, zone)
         if due and tickets is not None and not tickets.of(found) and level is Level.LOCAL:
             level = Level.SESSION  # the tracker has to know the name that was looked up
         reply = call(operation, level=level)

@@ -16,9 +16,10 @@ from tracker_raft.client.calls.publishers import PublisherCalls
 from tracker_raft.client.decoding import decode, decode_key, read_reply
 from tracker_raft.client.results import KeyState, NamespaceState, Quota, QuotaUse, UserState
 from tracker_raft.errors import NotFound
-from tracker_raft.protocol import commands
 from tracker_raft.protocol.access import KEY_CHARS_MIN
-from tracker_raft.protocol.commands import AccessRole, parse_content_hex
+from tracker_raft.protocol.fields import parse_content_hex
+from tracker_raft.protocol.quotas import ReadQuota, SetQuota
+from tracker_raft.protocol.roles import AccessRole
 from tracker_raft.support.arguments import (
     Duration,
     Size,
@@ -27,7 +28,7 @@ from tracker_raft.support.arguments import (
 
 
 class UserCalls(AccessCalls, NamespaceCalls, PublisherCalls):
-    """The methods of :class:`~tracker_raft.client.TrackerClient` for users."""
+    """The methods of :class:`~tracker_raft.TrackerClient` for users."""
 
     def users(self, *, deadline_s: Duration | None = None) -> tuple[UserState, ...]:
         """Return all users sorted by name, without trackers and revoked keys. ``deadline_s``
@@ -78,7 +79,7 @@ class UserCalls(AccessCalls, NamespaceCalls, PublisherCalls):
     def quota(self, key: str = "", *, deadline_s: Duration | None = None) -> QuotaUse:
         """Return this client's quota and how much of it is used. An operator may ask for another
         :attr:`KeyState.key`."""
-        operation = commands.ReadQuota(key)
+        operation = ReadQuota(key)
         return read_reply(operation, self.call(operation, deadline_s=deadline_s), _quota_of)
 
     def set_quota(
@@ -98,7 +99,7 @@ class UserCalls(AccessCalls, NamespaceCalls, PublisherCalls):
         :class:`~tracker_raft.client.results.Quota` describes the limits.
         """
         key = narrowing("key", key, "to set the common quota")
-        operation = commands.SetQuota(key, names, in_bytes(size), sessions, requests_s)
+        operation = SetQuota(key, names, in_bytes(size), sessions, requests_s)
         return read_reply(operation, self.call(operation, deadline_s=deadline_s), _quota_of)
 
     def may_revoke(self, invited: KeyState) -> bool:

@@ -28,7 +28,6 @@ from tracker_raft.client.transport.rotation import Choice
 from tracker_raft.client.trust.renewing import CertificateRenewal
 from tracker_raft.config import Address, ClientConfig
 from tracker_raft.errors import LocalError, NoTracker, P2PError
-from tracker_raft.protocol import commands
 from tracker_raft.protocol.changes import (
     REMOVED,
     UNTAGGED,
@@ -37,6 +36,8 @@ from tracker_raft.protocol.changes import (
     Place,
     place_of,
 )
+from tracker_raft.protocol.fields import split_reference
+from tracker_raft.protocol.files import WatchChanges
 from tracker_raft.support.awaiting import AsyncClosing, Polls, polled
 from tracker_raft.support.system.cancel import Cancel, interrupted_by, interrupting
 
@@ -208,11 +209,11 @@ class Watch(AsyncClosing):
             if pause_s and not self._told:
                 yield min(pause_s, idle_s)
 
-    def _request(self, wait_s: float) -> commands.WatchChanges:
+    def _request(self, wait_s: float) -> WatchChanges:
         index, position = self._place
         wait_ms = math.ceil(wait_s * 1000)
         prefix = self.prefix if self._subject is None else self._subject.name
-        return commands.WatchChanges(index, position, prefix, CHANGES_MAX, wait_ms)
+        return WatchChanges(index, position, prefix, CHANGES_MAX, wait_ms)
 
     def _poll(self, most_s: float) -> None:
         """Receive the next changes, of which there may be none. Wait ``most_s`` at most."""
@@ -319,7 +320,7 @@ class Subject:
     """The one tag or version that a watch is about."""
 
     def __init__(self, reference: str) -> None:
-        self.name, which = commands.split_reference(reference)
+        self.name, which = split_reference(reference)
         self._tag = which if isinstance(which, str) else None
         self._version = None if isinstance(which, str) else which
         """The watched version, or the one that the watched tag points at. 0 means that the tag does
@@ -350,7 +351,7 @@ def changes_from(
 ) -> tuple[list[Change], Place]:
     """Read one page of the changes from ``place`` on, without waiting for any. Returns also the
     place of the next page. Raises as a :class:`Watch` does."""
-    request = commands.WatchChanges(*place, prefix, CHANGES_MAX, 0)
+    request = WatchChanges(*place, prefix, CHANGES_MAX, 0)
     return read_reply(request, client.call(request, deadline_s=deadline.rest()), _changes)
 
 

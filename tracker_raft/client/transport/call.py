@@ -28,8 +28,8 @@ from tracker_raft.errors import (
     Unsupported,
 )
 from tracker_raft.protocol import wire
-from tracker_raft.protocol.commands import Level, Operation
 from tracker_raft.protocol.envelope import request_id
+from tracker_raft.protocol.operation import Level, Operation
 from tracker_raft.protocol.plain_words import in_words
 from tracker_raft.support.as_json import AsJson
 from tracker_raft.support.structs import dataclass

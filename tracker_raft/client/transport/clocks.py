@@ -19,7 +19,7 @@ from tracker_raft.config import NODE_ID, Address, ClientConfig
 from tracker_raft.errors import P2PError, from_wire
 from tracker_raft.identity import credentials
 from tracker_raft.identity.validity import SET_CLOCK, SKEW_MAX_S, difference
-from tracker_raft.protocol import commands
+from tracker_raft.protocol.access import ReadAuthority
 from tracker_raft.support.net import blocking_tls
 from tracker_raft.support.system import real_time
 from tracker_raft.support.system.cancel import interrupting
@@ -79,7 +79,7 @@ def ask_unverified(address: Address, deadline: Deadline, config: ClientConfig) -
             address, sock, config.frame_bytes_max, on_hello=lambda hello: None
         )
         with closing(connection):
-            asked = commands.ReadAuthority().to_wire()
+            asked = ReadAuthority().to_wire()
             reply = connection.request(asked, deadline, cancel=interrupting())
     except OSError as error:
         raise broken(error) from error

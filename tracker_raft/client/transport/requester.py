@@ -85,11 +85,12 @@ from tracker_raft.errors import (
     from_wire,
 )
 from tracker_raft.identity.known_founding import KnownFounding
-from tracker_raft.protocol import commands, wire
+from tracker_raft.protocol import wire
 from tracker_raft.protocol.changes import NOWHERE, place_of
-from tracker_raft.protocol.commands import Level, Operation
-from tracker_raft.protocol.operation import Kind, kind_of
+from tracker_raft.protocol.operation import Kind, Level, Operation, kind_of
 from tracker_raft.protocol.plain_words import in_words
+from tracker_raft.protocol.sessions import CloseSession, OpenSession
+from tracker_raft.support.checks import INTEGER_MAX
 from tracker_raft.support.net.admission import NO_HELLO
 from tracker_raft.support.system.cancel import Cancel, interrupted_by, interrupting
 
@@ -135,7 +136,7 @@ def _span(call: Call) -> Iterator[None]:
 
 
 class Requester:
-    """Sends the requests of a :class:`~tracker_raft.client.TrackerClient`. Thread-safe."""
+    """Sends the requests of a :class:`~tracker_raft.TrackerClient`. Thread-safe."""
 
     _session: RequestSession | None
     _opening: threading.Lock
@@ -203,7 +204,7 @@ class Requester:
                 return self._owner.call(operation, deadline, level)
         if (kind := kind_of(operation)) is Kind.READ:
             return self._carry(Call(operation, deadline, level or Level.LINEARIZABLE))
-        if kind is not Kind.WRITE or isinstance(operation, commands.OpenSession):
+        if kind is not Kind.WRITE or isinstance(operation, OpenSession):
             return self._carry(Call(operation, deadline))
         session = self._session_for(operation, deadline, expired=None)
         try:
@@ -287,7 +288,7 @@ class Requester:
         in_use, session = self.rotation.in_use, self._session
         if session is not None and in_use is not None:
             deadline = Deadline(CLOSE_SESSION_S, self._clock)
-            call = Call(commands.CloseSession(session.session), deadline, session=session)
+            call = Call(CloseSession(session.session), deadline, session=session)
             try:
                 with interrupted_by(None):
                     call.seq = session.take(Deadline(0.001, self._clock))
@@ -693,10 +694,10 @@ class Requester:
         try:
             if self._session is None or self._session is expired:
                 secret = secrets.token_bytes(SECRET_BYTES)
-                opening = commands.OpenSession(sha256(secret).digest())
+                opening = OpenSession(sha256(secret).digest())
                 reply = self._carry(Call(opening, deadline, first_for=operation))
                 number = reply.body.get("session")
-                if type(number) is not int or not 1 <= number <= commands.INTEGER_MAX:
+                if type(number) is not int or not 1 <= number <= INTEGER_MAX:
                     raise Unsupported(f"{reply.endpoint} opened a session without a number")
                 if reply.body.get("guarded") is not True:  # cluster version below 3
                     secret = b""

@@ -9,8 +9,7 @@ from __future__ import annotations
 from enum import Enum
 from typing import Final
 
-from tracker_raft.protocol.commands import Operation
-from tracker_raft.protocol.operation import Kind, kind_of
+from tracker_raft.protocol.operation import Kind, Operation, kind_of
 
 CLOGGED_S: Final = 0.25
 """A connection is clogged once a frame has been arriving, or a bulky request has been unanswered,

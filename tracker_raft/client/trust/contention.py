@@ -29,8 +29,9 @@ from tracker_raft.errors import (
     P2PError,
     Unavailable,
 )
-from tracker_raft.protocol.commands import INTEGER_MAX, QueueWrite
+from tracker_raft.protocol.write_queue import QueueWrite
 from tracker_raft.support.backoff import backoff_s
+from tracker_raft.support.checks import INTEGER_MAX
 from tracker_raft.support.system.cancel import Cancel
 
 STREAK: Final = 8

@@ -32,10 +32,13 @@ from typing import Final, NamedTuple
 
 from tracker_raft.client.trust.delegation import Pinned
 from tracker_raft.errors import BadRequest, NotTrusted
-from tracker_raft.protocol.commands import FileRecord, brief, namespace_of, split_reference
 from tracker_raft.protocol.failure_phrases import UNTRUSTED
+from tracker_raft.protocol.fields import split_reference
 from tracker_raft.protocol.meta import meta_text
+from tracker_raft.protocol.namespaces import namespace_of
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.protocol.signatures import STAGED_AT_MS, Signature
+from tracker_raft.support.checks import brief
 
 ANYBODY: Final = "any"
 """The value of ``signed_by`` that accepts whoever signed, as for a name that was never seen."""

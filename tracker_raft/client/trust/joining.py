@@ -51,8 +51,10 @@ from tracker_raft.identity.join_line import ADDRESSES_MAX, JoinLine
 from tracker_raft.identity.locking import locked
 from tracker_raft.identity.principal import AccessRole
 from tracker_raft.identity.protection import offer
-from tracker_raft.protocol import commands
+from tracker_raft.protocol.access import Enroll
 from tracker_raft.protocol.failure_phrases import LAPSED, NOTHING_ISSUED
+from tracker_raft.protocol.operation import Operation
+from tracker_raft.protocol.trackers import Ping
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system.late_imports import LATE_IMPORT
 
@@ -228,7 +230,7 @@ def _key_in_other_founding(line: JoinLine, directory: Path, deadline: Deadline) 
         return None
     if not (known := known_founding.kept_by(own).id):
         return None
-    _, met = _call(line, commands.Ping(), deadline)
+    _, met = _call(line, Ping(), deadline)
     return None if met in (0, known) else credentials.read(directory / credentials.KEY)
 
 
@@ -274,13 +276,13 @@ def _admit(
     the cluster's founding."""
     with LATE_IMPORT:
         from tracker_raft.identity.authority import request_for  # as in _next_key
-    operation = commands.Enroll(line.secret, request_for(key), name, tracker)
+    operation = Enroll(line.secret, request_for(key), name, tracker)
     reply, founding = _call(line, operation, deadline)
     files = read_reply(operation, reply, lambda body: _files_of(body, line.trackers))
     return files, reply, founding
 
 
-def _call(line: JoinLine, operation: commands.Operation, deadline: Deadline) -> tuple[Reply, int]:
+def _call(line: JoinLine, operation: Operation, deadline: Deadline) -> tuple[Reply, int]:
     """Send ``operation`` to the trackers of ``line``, without a certificate. Return the reply and
     the id of their founding."""
     config = ClientConfig()

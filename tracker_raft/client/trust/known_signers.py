@@ -27,7 +27,8 @@ from tracker_raft.client.trust.decision import Known
 from tracker_raft.client.trust.delegation import Pinned
 from tracker_raft.errors import BadRequest, Damaged, LocalError
 from tracker_raft.identity import credentials
-from tracker_raft.protocol.commands import PublisherList, namespace_of
+from tracker_raft.protocol.namespaces import namespace_of
+from tracker_raft.protocol.publishers import PublisherList
 from tracker_raft.support.system.locks import holder, holding, lock_within
 from tracker_raft.support.system.own_files import make_directories, open_own, read_own
 

@@ -14,9 +14,11 @@ from typing import Final, NamedTuple
 from tracker_raft.client.trust.decision import KEY_CHARS_MIN, admit_command, grant_command
 from tracker_raft.client.trust.delegation import Pinned, end_of, signer_of, to_pin
 from tracker_raft.errors import BadRequest, Conflict, LimitReached, NotFound, NotTrusted
-from tracker_raft.protocol.commands import FileRecord, brief, namespace_of
+from tracker_raft.protocol.namespaces import namespace_of
 from tracker_raft.protocol.publishers import EARLIER_CLUSTERS_MAX, LISTED_MAX, PublisherList
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.protocol.signatures import Signature
+from tracker_raft.support.checks import brief
 
 NOT_SIGNED: Final = "Nothing was signed"
 CI_ADVICE: Final = (

@@ -31,7 +31,7 @@ from tracker_raft.identity.credentials import Credentials, Trust
 from tracker_raft.identity.principal import AccessRole
 from tracker_raft.identity.renewal import renewal_due
 from tracker_raft.identity.validity import SET_CLOCK, date_of
-from tracker_raft.protocol import commands
+from tracker_raft.protocol.access import RenewCertificate
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system.late_imports import LATE_IMPORT
 
@@ -209,7 +209,7 @@ def _renew(own: Credentials, requester: Requester, deadline: Deadline) -> None:
     with LATE_IMPORT:
         from tracker_raft.identity.authority import request_for
     request = request_for(credentials.read(own.directory / credentials.KEY))
-    operation = commands.RenewCertificate(request)
+    operation = RenewCertificate(request)
     reply = requester.call(operation, deadline)
     certificate, authorities, trackers = read_reply(operation, reply, _read)
     own.renewed(certificate, authorities)

@@ -19,22 +19,13 @@ from tracker_raft.client.trust.contention import Contention
 from tracker_raft.errors import NotFound, NotTrusted
 from tracker_raft.identity.credentials import Credentials
 from tracker_raft.identity.signing import SigningKey, is_signed
-from tracker_raft.protocol import commands
-from tracker_raft.protocol.commands import (
-    INTEGER_MAX,
-    VERSION_MAX,
-    FileRecord,
-    Operation,
-    Publish,
-    PublisherList,
-    PublishIf,
-    PublishMany,
-    Remove,
-    Tag,
-    check_int,
-    split_version,
-)
-from tracker_raft.protocol.retention import RETREATS_MAX
+from tracker_raft.protocol.batches import NextVersions, PublishMany
+from tracker_raft.protocol.fields import VERSION_MAX, check_int, split_version
+from tracker_raft.protocol.files import Lookup, Publish, PublishIf, Remove, Versions
+from tracker_raft.protocol.operation import Operation
+from tracker_raft.protocol.publishers import PublisherList
+from tracker_raft.protocol.records import FileRecord
+from tracker_raft.protocol.retention import RETREATS_MAX, Tag
 from tracker_raft.protocol.signatures import (
     AHEAD_MS_MAX,
     CLUSTER_BYTES,
@@ -44,6 +35,7 @@ from tracker_raft.protocol.signatures import (
     hash_of,
     time_of,
 )
+from tracker_raft.support.checks import INTEGER_MAX
 from tracker_raft.support.system import real_time as time
 
 NAMES_MAX: Final = 1_000
@@ -126,7 +118,7 @@ class SignedWrites:
         """Sign the move of a tag. The trackers must not be able to pass it off as an undo, so only
         the caller or this key's own signature can say which version the tag leaves."""
         name, tag, left = operation.name, operation.tag, operation.expected
-        lookup = commands.Lookup(f"{name}@{tag}")
+        lookup = Lookup(f"{name}@{tag}")
         records = self._records(lookup, deadline) if is_stale or left is None else ()
         before = records[0].pointer if records else b""
         new = self._new(operation.version, time_of(before) * is_stale)
@@ -145,7 +137,7 @@ class SignedWrites:
         """Return pointers that let the bare name follow a tag from the newest version, ``left``,
         as far back as ``goal``. They have the time of that version, so they outrank no later one.
         That time may not exceed the one of ``goal``."""
-        kept = self._records(commands.Versions(name), deadline) if left > goal.version else ()
+        kept = self._records(Versions(name), deadline) if left > goal.version else ()
         if not kept or kept[-1].version != left:
             return ()
         time_ms = max(time_of(kept[-1].signature), time_of(kept[-1].pointer))
@@ -181,7 +173,7 @@ class SignedWrites:
         """Return ``operation`` with a signed pointer to the next newest version, if it removes the
         newest of several."""
         name, version = split_version(operation.name)
-        kept = () if version is None else self._records(commands.Versions(name), deadline)
+        kept = () if version is None else self._records(Versions(name), deadline)
         if len(kept) < 2 or kept[-1].version != version:
             return operation
         after_ms = max(time_of(data) for one in kept for data in (one.signature, one.pointer))
@@ -194,7 +186,7 @@ class SignedWrites:
         return ()
 
     def _next_of(self, names: tuple[str, ...], deadline: Deadline) -> list[Next]:
-        operation = commands.NextVersions(names)
+        operation = NextVersions(names)
 
         def read(body: dict[str, Any]) -> list[Next]:
             return [_next_in(row) for _, row in zip(names, body["next"], strict=True)]

@@ -23,7 +23,9 @@ from tracker_raft.errors import NotTrusted
 from tracker_raft.identity.credentials import Credentials
 from tracker_raft.identity.signer_trust import SignerTrust
 from tracker_raft.identity.signing import is_signed
-from tracker_raft.protocol.commands import FileRecord, PublisherList, namespace_of
+from tracker_raft.protocol.namespaces import namespace_of
+from tracker_raft.protocol.publishers import PublisherList
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.protocol.signatures import CLUSTER_BYTES
 
 CHAINS_MAX: Final = 64

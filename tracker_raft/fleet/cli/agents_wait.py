@@ -5,8 +5,8 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Iterable
 
-from tracker_raft.client import AgentRecord
 from tracker_raft.errors import P2PError, TooFewHosts, Unavailable
+from tracker_raft.fleet.client.results import AgentRecord
 from tracker_raft.fleet.client.waiting import OUTAGE_S
 from tracker_raft.fleet.protocol.agents import AgentState
 from tracker_raft.support.output.printing import echo

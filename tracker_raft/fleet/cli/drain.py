@@ -10,7 +10,8 @@ import click
 from tracker_raft.cli.common import EXIT_FAILED, emit_json, json_option
 from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.cli.value_types import time_option
-from tracker_raft.client import Draining, TrackerClient
+from tracker_raft.client.tracker_client import TrackerClient
+from tracker_raft.fleet.client.calls.copies import Draining
 from tracker_raft.fleet.client.drain_loops import DrainLoops
 from tracker_raft.support.output.hints import command_line
 from tracker_raft.support.output.printing import echo

@@ -5,10 +5,11 @@ from __future__ import annotations
 from typing import Any
 
 from tracker_raft.cli.common import emit_json
-from tracker_raft.client import Release, TrackerClient
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.errors import Unsupported
 from tracker_raft.fleet.client.calls.steering import cluster_version
 from tracker_raft.fleet.client.history import why_failed
+from tracker_raft.fleet.client.release import Release
 from tracker_raft.origins.protocol.placed_repos import is_image, is_repo, repo_url
 from tracker_raft.support.output.printing import echo, print_table
 from tracker_raft.versions import RELEASES_SINCE, SOFTWARE_SINCE

@@ -11,8 +11,9 @@ from collections.abc import Sequence
 import click
 
 from tracker_raft.cli.common import APP
-from tracker_raft.client import AgentRecord, KeyState
+from tracker_raft.client.results import KeyState
 from tracker_raft.errors import LocalError
+from tracker_raft.fleet.client.results import AgentRecord
 from tracker_raft.protocol.access import AccessRole
 from tracker_raft.protocol.operation import ID_CHARS
 from tracker_raft.support.output.hints import command_line

@@ -13,19 +13,20 @@ from tracker_raft.cli.common import APP, check_no_path, emit_json, json_option, 
 from tracker_raft.cli.near_names import near_names
 from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.cli.value_types import Duration, Parsed, time_option
-from tracker_raft.client import AgentRecord, Placement, TrackerClient
 from tracker_raft.client.calls.arguments import OMITTED
 from tracker_raft.client.features import is_too_old
 from tracker_raft.client.references import reference_meant
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.errors import BadRequest, NotFound, Unsupported
 from tracker_raft.fleet.cli.agents_wait import wait_for_agents
+from tracker_raft.fleet.client.results import AgentRecord, Placement
 from tracker_raft.fleet.client.waiting import is_unreachable
 from tracker_raft.fleet.protocol.agents import HOST_LABEL, LABELS_MAX, AgentState, join_labels
 from tracker_raft.fleet.protocol.placements import COPIES_MAX, SOAK_MAX_MS, TTL_MAX_MS, TTL_MIN_MS
 from tracker_raft.fleet.protocol.turns import parse_at_once
 from tracker_raft.origins.protocol.image_names import image_meant
 from tracker_raft.origins.protocol.placed_repos import is_repo, placed_name, repo_url
-from tracker_raft.protocol.commands import split_reference
+from tracker_raft.protocol.fields import split_reference
 from tracker_raft.settings import Settings
 from tracker_raft.support.output.hints import command_line, quoted_command
 from tracker_raft.support.output.printing import echo, print_table

@@ -16,21 +16,23 @@ import click
 from tracker_raft.cli.common import EXIT_FAILED, echo_error, emit_json, json_option
 from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.cli.value_types import Parsed, time_option
-from tracker_raft.client import Rollout, RolloutHost, TrackerClient
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.errors import BadRequest, NotFound, P2PError
 from tracker_raft.fleet.cli.history import print_history
 from tracker_raft.fleet.cli.placements import reference_argument
 from tracker_raft.fleet.client.absences import awaited_server, departures
+from tracker_raft.fleet.client.results import Rollout, RolloutHost
 from tracker_raft.fleet.client.rollout_wait import RolloutFailed, Wait
 from tracker_raft.fleet.client.stragglers import Stragglers
 from tracker_raft.fleet.client.undo import check_movable, described
 from tracker_raft.fleet.client.verdict import Standing, Status, Tally, judge, standing_of
 from tracker_raft.fleet.client.waiting import Waiter
+from tracker_raft.fleet.protocol.placements import RolloutState
 from tracker_raft.fleet.protocol.presence import Presence
+from tracker_raft.fleet.protocol.rollouts import SkipHost
 from tracker_raft.fleet.protocol.turns import SwitchState
 from tracker_raft.origins.protocol.placed_repos import repo_url
-from tracker_raft.protocol.commands import RolloutState, SkipHost
 from tracker_raft.protocol.fields import VERSION_MAX, brief, split_reference
 from tracker_raft.support.output.hints import quoted_command
 from tracker_raft.support.output.printing import aligned, echo, echo_lines

@@ -7,7 +7,7 @@ from typing import TypeAlias
 
 from tracker_raft.fleet.client.release import Release
 from tracker_raft.fleet.protocol.releases import ReleaseState
-from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.output.escape import shown
 from tracker_raft.support.output.hints import quoted_command
 

@@ -13,10 +13,8 @@ from tracker_raft.fleet.protocol.failure_codes import FailureCode, is_caused_by
 from tracker_raft.fleet.protocol.placements import RolloutState
 from tracker_raft.fleet.protocol.presence import NO_WORKERS, ServerReport
 from tracker_raft.fleet.protocol.turns import SwitchState
-from tracker_raft.protocol.commands import (
-    FileRecord,
-)
 from tracker_raft.protocol.fields import check_content, check_peer
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.as_json import AsJson
 from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system.late_imports import LATE_IMPORT

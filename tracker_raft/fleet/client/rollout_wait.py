@@ -33,7 +33,7 @@ from tracker_raft.fleet.protocol.presence import Presence
 from tracker_raft.fleet.protocol.releases import ReleaseState
 from tracker_raft.fleet.protocol.turns import SwitchState
 from tracker_raft.origins.protocol.placed_repos import repo_url
-from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.output.escape import shown
 from tracker_raft.support.output.hints import quoted_command
 

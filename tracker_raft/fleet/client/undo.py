@@ -6,7 +6,7 @@ from tracker_raft.errors import BadRequest, Conflict, Unsupported
 from tracker_raft.fleet.client.results import Rollout, Undone
 from tracker_raft.fleet.protocol.releases import ReleaseState
 from tracker_raft.origins.protocol.placed_repos import is_repo, repo_url
-from tracker_raft.protocol.commands import split_reference
+from tracker_raft.protocol.fields import split_reference
 from tracker_raft.support.output.hints import quoted_command
 from tracker_raft.versions import ROLLOUTS_SINCE, SOFTWARE_SINCE
 

@@ -7,7 +7,7 @@ from contextlib import suppress
 from itertools import islice
 
 from tracker_raft.admin.doctor.diagnosis import Diagnosis, ok, problem, warning
-from tracker_raft.client import TrackerClient
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.client.unserved import CONTENTS_MAX, unserved
 from tracker_raft.errors import NotFound, P2PError, TooFewHosts
 from tracker_raft.fleet.client.shortfalls import Shortfall, shortfalls

@@ -8,8 +8,8 @@ from contextlib import suppress
 from typing import Final
 
 from tracker_raft.admin.doctor.diagnosis import Diagnosis, ok, warning
-from tracker_raft.client import TrackerClient
 from tracker_raft.client.features import is_too_old
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.errors import NotFound, P2PError
 from tracker_raft.fleet.client.results import Rollout
 from tracker_raft.fleet.client.verdict import Standing, Status, Tally, judge

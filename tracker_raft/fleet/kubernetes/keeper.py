@@ -19,7 +19,7 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
-from tracker_raft.client import TrackerClient
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.trust.joining import JOIN_S, join_cluster
 from tracker_raft.client.trust.renewing import renew_by_certificate, renew_by_key

@@ -19,7 +19,7 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Final
 
-from tracker_raft.client import TrackerClient
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.errors import LocalError
 from tracker_raft.fleet.kubernetes.api import KubernetesApi
 from tracker_raft.identity import credentials

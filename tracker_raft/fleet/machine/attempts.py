@@ -13,23 +13,18 @@ from typing import Final, NamedTuple
 import msgpack
 from sortedcontainers import SortedDict, SortedList
 
+from tracker_raft.fleet.protocol.copies import KeepVersion
+from tracker_raft.fleet.protocol.staging import Stage
 from tracker_raft.machine.names.about import about_of
 from tracker_raft.machine.names.record import Version
 from tracker_raft.machine.snapshot import row_checks
 from tracker_raft.machine.snapshot.digest import Digest
 from tracker_raft.machine.snapshot.table import Row, Table, all_rows
 from tracker_raft.protocol.access import check_key
-from tracker_raft.protocol.commands import (
-    INTEGER_MAX,
-    VERSION_MAX,
-    FileRecord,
-    KeepVersion,
-    Stage,
-    check_int,
-    check_tag,
-)
-from tracker_raft.protocol.fields import check_bool
+from tracker_raft.protocol.fields import VERSION_MAX, check_bool, check_int, check_tag
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.protocol.signatures import version_of
+from tracker_raft.support.checks import INTEGER_MAX
 
 NEWEST: Final = ""
 """The entry that stands for the bare name, and so for the newest version, in a list of tags."""

@@ -62,9 +62,9 @@ from tracker_raft.machine.swarm.swarm_table import SwarmTable
 from tracker_raft.origins.protocol.placed_repos import IMAGES, in_round, is_repo, mark_of
 from tracker_raft.protocol.access import Actor, check_key
 from tracker_raft.protocol.changes import Place
-from tracker_raft.protocol.commands import FileRecord, split_reference
-from tracker_raft.protocol.fields import is_wide_tag
+from tracker_raft.protocol.fields import is_wide_tag, split_reference
 from tracker_raft.protocol.namespaces import namespace_of
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.versions import Features
 
 REVISION_BYTES: Final = 8

@@ -31,6 +31,17 @@ from tracker_raft.fleet.machine.copies.table import CopyTable
 from tracker_raft.fleet.machine.jobs import Jobs
 from tracker_raft.fleet.machine.legacy import pushes9
 from tracker_raft.fleet.machine.pushed_versions import PushedVersions
+from tracker_raft.fleet.protocol.copies import KeepVersion
+from tracker_raft.fleet.protocol.jobs import Withdraw
+from tracker_raft.fleet.protocol.staging import (
+    CheckPush,
+    CommitStage,
+    EndStage,
+    RenewStage,
+    Stage,
+    moved_meanwhile,
+    unexpected,
+)
 from tracker_raft.machine.names import record as naming
 from tracker_raft.machine.names.about import about_of, meta_in, with_descent, with_parent
 from tracker_raft.machine.names.descent import Descent
@@ -39,8 +50,8 @@ from tracker_raft.machine.names.record import Version, VersionHistory
 from tracker_raft.machine.names.registry import Registry
 from tracker_raft.machine.part import TimedPart
 from tracker_raft.machine.snapshot.table import Table
-from tracker_raft.protocol import commands as ops
 from tracker_raft.protocol.access import Actor
+from tracker_raft.protocol.retention import Tag
 from tracker_raft.protocol.signatures import time_of
 from tracker_raft.versions import Features
 
@@ -62,7 +73,7 @@ that expires first is forgotten."""
 ENDED_MAX: Final = 64
 """The most push leases that one entry ends, and the most pushes that it forgets."""
 
-Leased = ops.RenewStage | ops.CommitStage
+Leased = RenewStage | CommitStage
 
 
 class StagePlan(NamedTuple):
@@ -104,7 +115,7 @@ class PushTable(TimedPart):
         ``name``."""
         return max((1, now_ms, *(one.order + 1 for one in self._attempts.of_name(name))))
 
-    def check(self, wanted: ops.CheckPush, actor: Actor | None, now_ms: int) -> StagePlan:
+    def check(self, wanted: CheckPush, actor: Actor | None, now_ms: int) -> StagePlan:
         """Check whether a push could be staged, and return its plan. Raises the refusals of
         :meth:`stage`."""
         name, history = wanted.name, self._registry.history(wanted.name)
@@ -120,7 +131,7 @@ class PushTable(TimedPart):
         if wanted.existing:
             found = history.find(version := wanted.existing)
             if found is None or not found.holds(wanted.content, wanted.meta):
-                raise ops.moved_meanwhile(f"{name}@v{version}")
+                raise moved_meanwhile(f"{name}@v{version}")
         elif history.kept and history.kept[-1].holds(wanted.content, wanted.meta):
             version = history.kept[-1].version
         elif earlier is not None and not self._is_outnumbered(earlier, history):
@@ -147,7 +158,7 @@ class PushTable(TimedPart):
         higher = {one.version for one in history.kept if one.version > attempt.version}
         return bool(higher) and higher <= before and NEWEST not in attempt.lost
 
-    def _earlier(self, wanted: ops.CheckPush) -> Attempt | None:
+    def _earlier(self, wanted: CheckPush) -> Attempt | None:
         """Return the unfinished push that ``wanted`` retries, if there is one."""
         found = self._attempts.get(wanted.name, wanted.content)
         if found is None or wanted.anew or found.step == Step.FINISHED:
@@ -188,7 +199,7 @@ class PushTable(TimedPart):
                     retry_after_s=1.0 if self._features.push_retry_hint else None,
                 )
 
-    def stage(self, wanted: ops.Stage, actor: Actor | None, now_ms: int) -> dict[str, Any]:
+    def stage(self, wanted: Stage, actor: Actor | None, now_ms: int) -> dict[str, Any]:
         """Reserve a version number under a lease, and choose the agents for its copies. Raises
         :class:`Conflict`, :class:`LimitReached`, :class:`TooFewHosts`, :class:`Outdated` or
         :class:`BadRequest`."""
@@ -239,13 +250,13 @@ class PushTable(TimedPart):
         is_needed = not wanted.or_fewer and sum(one != wanted.apart for one in able) < wanted.copies
         apart = "" if is_needed else wanted.apart
         check = self._features.copy_checks, wanted.inherited
-        keep = ops.KeepVersion(versioned, wanted.copies, wanted.on, apart, wanted.or_fewer, *check)
+        keep = KeepVersion(versioned, wanted.copies, wanted.on, apart, wanted.or_fewer, *check)
         if not wanted.without_copies:
             self._copies.demand(keep, able, wanted.base)
         file = self._registry.by_name_or_staged(versioned).to_wire()
         return {"file": file, "retry": earlier is not None, "created": not history.has(version)}
 
-    def renew(self, wanted: ops.RenewStage, now_ms: int) -> dict[str, Any]:
+    def renew(self, wanted: RenewStage, now_ms: int) -> dict[str, Any]:
         """Renew the lease of a push. Raises :class:`NotFound`."""
         attempt, history = self._leased(wanted), self._registry.history(wanted.name)
         self._attempts.put(attempt._replace(until_ms=now_ms + attempt.lease_ms))
@@ -263,7 +274,7 @@ class PushTable(TimedPart):
 
     # -- committing -------------------------------------------------------------------------------
 
-    def commit(self, wanted: ops.CommitStage, actor: Actor | None, now_ms: int) -> dict[str, Any]:
+    def commit(self, wanted: CommitStage, actor: Actor | None, now_ms: int) -> dict[str, Any]:
         """Publish a staged version and move its tags, if it has all its copies. Raises
         :class:`NotFound`, :class:`Conflict`, :class:`LimitReached`, :class:`Outdated` or
         :class:`BadRequest`."""
@@ -300,7 +311,7 @@ class PushTable(TimedPart):
                 signature=wanted.signature, about=about_of(0, "", wanted.meta)
             )
         pairs = zip(wanted.tags, wanted.pointers or repeat(b""), strict=False)
-        tags = [ops.Tag(name, tag, number, None, pointer) for tag, pointer in pairs]
+        tags = [Tag(name, tag, number, None, pointer) for tag, pointer in pairs]
         for one in tags:
             after_ms = time_of(history.pointer(one.tag))
             naming.require_signed(f"{name}@{one.tag}", one.pointer, number, after_ms)
@@ -339,7 +350,7 @@ class PushTable(TimedPart):
         self,
         name: str,
         version: Version | None,
-        tags: Sequence[ops.Tag],
+        tags: Sequence[Tag],
         actor: Actor | None,
         keep: int | None,
         parent: int,
@@ -367,7 +378,7 @@ class PushTable(TimedPart):
         if versions:
             self._registry.store(name, self._registry.history(name)._replace(kept=versions))
 
-    def _after_retreat(self, wanted: ops.CommitStage, attempt: Attempt) -> ops.CommitStage:
+    def _after_retreat(self, wanted: CommitStage, attempt: Attempt) -> CommitStage:
         """Return a commit that expects the newest version in place of one that has given way. A
         job that has built on that one must be planned again."""
         gone = self._pushed.retreats.of(wanted.name)
@@ -378,7 +389,7 @@ class PushTable(TimedPart):
             wanted = replace(wanted, expected=lineage.newest_of(history))
         return replace(wanted, guards=gone.as_seen(wanted.guards, history))
 
-    def _won(self, winner: Attempt, wanted: ops.CommitStage, before: VersionHistory) -> None:
+    def _won(self, winner: Attempt, wanted: CommitStage, before: VersionHistory) -> None:
         """Record that ``winner`` has committed. Earlier pushes can no longer have the tags that it
         has taken, while those exist."""
         history, number = self._registry.history(winner.name), winner.version
@@ -398,7 +409,7 @@ class PushTable(TimedPart):
 
     # -- ending -----------------------------------------------------------------------------------
 
-    def withdraw(self, wanted: ops.Withdraw, now_ms: int) -> None:
+    def withdraw(self, wanted: Withdraw, now_ms: int) -> None:
         name, registry = wanted.name, self._registry
         self._set_lineage(name, lineage.withdrawn(registry.history(name), wanted))
         descent = lineage.descent_of(registry.history(name), wanted.version)
@@ -410,7 +421,7 @@ class PushTable(TimedPart):
             for one in push_order.given_back(winner, descent.stands_for, others):
                 self._attempts.put(one)
 
-    def end(self, wanted: ops.EndStage, now_ms: int) -> dict[str, Any]:
+    def end(self, wanted: EndStage, now_ms: int) -> dict[str, Any]:
         if wanted.finished:
             self.jobs.drop(wanted.name, wanted.job)
         attempt = self._attempts.get(wanted.name, wanted.content)
@@ -483,7 +494,7 @@ def _key_of(actor: Actor | None) -> str:
     return "" if actor is None else actor.key
 
 
-def _require_unmoved(wanted: ops.CommitStage, history: VersionHistory, attempt: Attempt) -> None:
+def _require_unmoved(wanted: CommitStage, history: VersionHistory, attempt: Attempt) -> None:
     """Raise :class:`Conflict` unless each reference is where the commit expects it, or where the
     commit would put it. A job's commit that is repeated must find the latter."""
 
@@ -492,7 +503,7 @@ def _require_unmoved(wanted: ops.CommitStage, history: VersionHistory, attempt: 
 
     now = version_of(wanted.expects.partition("@")[2])
     if wanted.expects and now not in (wanted.expected, attempt.version):
-        raise ops.unexpected(wanted.expects, now, wanted.expected)
+        raise unexpected(wanted.expects, now, wanted.expected)
     for version in wanted.takes_out if attempt.step == Step.OPEN else ():
         if history.has(version) and not lineage.descent_of(history, version).provisional:
             raise Conflict(f"another push needs the change of v{version}; nothing was published")
@@ -507,11 +518,11 @@ def _require_unmoved(wanted: ops.CommitStage, history: VersionHistory, attempt: 
         if now_has != wanted.content and (
             now_has != content or is_repeat or is_cut_off or is_passed
         ):
-            raise ops.moved_meanwhile(f"{wanted.name}@{tag}" if tag else wanted.name)
+            raise moved_meanwhile(f"{wanted.name}@{tag}" if tag else wanted.name)
 
 
 def _descent(
-    wanted: ops.CommitStage, history: VersionHistory, attempt: Attempt
+    wanted: CommitStage, history: VersionHistory, attempt: Attempt
 ) -> tuple[int, Descent | None]:
     """Return the parent and the descent of a new version. Raises :class:`Conflict` or
     :class:`Unsupported` if a tagged job has not looked at the work that it takes from the bare
@@ -529,7 +540,7 @@ def _descent(
                 f"another --name, or with release 0.9.0, which compares the files"
             )
         if wanted.bare_job != lineage.descent_of(history, newest).bare_job:
-            raise ops.moved_meanwhile(wanted.name)
+            raise moved_meanwhile(wanted.name)
     follows_bare = NEWEST in dict(wanted.guards) or wanted.expects == wanted.name
     parent, descent = lineage.of_job(
         history, attempt.version, base, wanted.tags, follows_bare=follows_bare
@@ -538,7 +549,7 @@ def _descent(
 
 
 def _lineage_after(
-    wanted: ops.CommitStage, history: VersionHistory, version: int, parent: int
+    wanted: CommitStage, history: VersionHistory, version: int, parent: int
 ) -> Sequence[Version]:
     """Return the present versions of a name as the commit of ``version`` leaves them."""
     top, tags = parent, _provisional_for(wanted)
@@ -551,7 +562,7 @@ def _lineage_after(
     return lineage.relied_on(history, top, wanted.spares, tags)
 
 
-def _provisional_for(wanted: ops.CommitStage) -> tuple[str, ...]:
+def _provisional_for(wanted: CommitStage) -> tuple[str, ...]:
     return (NEWEST, *wanted.tags) if wanted.provisional else ()
 
 

@@ -18,8 +18,8 @@ from typing import Final, NamedTuple
 from tracker_raft.fleet.client.verdict import Status
 from tracker_raft.fleet.monitoring.rollout_row import SLICE, RolloutRow, Row, Troubled, fitting
 from tracker_raft.fleet.monitoring.summary import is_held_up, is_missed
-from tracker_raft.machine import TrackerMachine
 from tracker_raft.machine.access.namespaces import View
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.protocol.namespaces import namespace_of
 from tracker_raft.support.output.severity import Severity
 from tracker_raft.support.structs import dataclass

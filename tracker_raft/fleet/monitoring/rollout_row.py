@@ -21,7 +21,7 @@ from tracker_raft.fleet.machine.rollouts.progress import DueVersion
 from tracker_raft.fleet.protocol.placements import RolloutState, has_files
 from tracker_raft.fleet.protocol.releases import ReadReleases
 from tracker_raft.fleet.protocol.turns import SwitchState
-from tracker_raft.machine import TrackerMachine
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.origins.protocol.placed_repos import repo_url
 from tracker_raft.protocol.fields import split_reference
 from tracker_raft.support.output.hints import quoted_command

@@ -20,8 +20,8 @@ from typing import Any, Final, Protocol
 
 from tracker_raft.errors import NoLeader, P2PError
 from tracker_raft.fleet.protocol.assignment_changes import LATER, without_known
-from tracker_raft.machine import TrackerMachine
-from tracker_raft.protocol.commands import AwaitAssignments
+from tracker_raft.fleet.protocol.placements import AwaitAssignments
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.raft.interfaces import Scheduler
 from tracker_raft.raft.proposals.pending import Reply, opened
 from tracker_raft.server.peer_polls import PeerPoll, PeerPolls, PollCallback

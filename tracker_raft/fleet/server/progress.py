@@ -19,7 +19,7 @@ from itertools import takewhile
 from typing import Final
 
 from tracker_raft.fleet.protocol.agents import AgentReport, FetchState, ReportAgent
-from tracker_raft.machine import TrackerMachine
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.protocol.access import Actor
 
 LOGGED_PER_S: Final = 100

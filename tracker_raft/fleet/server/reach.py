@@ -27,8 +27,8 @@ from typing import Final
 from tracker_raft.config import Address
 from tracker_raft.fleet.protocol.agents import REPORTS_MAX, AgentReport, FetchState, ReportAgent
 from tracker_raft.fleet.protocol.failure_codes import FailureCode
-from tracker_raft.machine import TrackerMachine
-from tracker_raft.protocol.commands import Join, JoinMany
+from tracker_raft.machine.tracker_machine import TrackerMachine
+from tracker_raft.protocol.swarm import Join, JoinMany
 from tracker_raft.server.loopback_peers import is_on_loopback, network_hosts
 from tracker_raft.support.net import own_addresses
 

@@ -7,29 +7,32 @@ from typing import Any, Final
 
 import msgpack
 
-from tracker_raft.machine import TrackerMachine
-from tracker_raft.protocol import commands
+from tracker_raft.fleet.protocol.agents import ReadAgents
+from tracker_raft.fleet.protocol.copies import ReadCopies
+from tracker_raft.fleet.protocol.placements import ReadRollout
+from tracker_raft.fleet.protocol.turns import ReadSwitches
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.protocol.operation import Operation
 
 STARTS: Final = 2**31 - 1
 """How many values ``start_id`` has. It fits a JSON number, and is no use as the agent's ``run``."""
 _ROWS: Final[dict[type[Operation], str]] = {
-    commands.ReadRollout: "hosts",
-    commands.ReadCopies: "hosts",
-    commands.ReadAgents: "agents",
+    ReadRollout: "hosts",
+    ReadCopies: "hosts",
+    ReadAgents: "agents",
 }
-EXTENDED: Final = (*_ROWS, commands.ReadSwitches)
+EXTENDED: Final = (*_ROWS, ReadSwitches)
 
 
 def with_extras(read: Operation, body: dict[str, Any], machine: TrackerMachine) -> dict[str, Any]:
     """Return the reply to one of the :data:`EXTENDED` reads. ``soaks`` says that the cluster keeps
     a placement's soak. An agent's ``start_id`` changes when it restarts. ``page`` is a hash of the
     hosts of a rollout, which are left out if the client has them."""
-    if isinstance(read, commands.ReadSwitches):
+    if isinstance(read, ReadSwitches):
         return {**body, "soaks": True} if machine.features.soaks else body
     if machine.features.server_presence:
         body = _with_starts(read, body, machine)
-    if not isinstance(read, commands.ReadRollout):
+    if not isinstance(read, ReadRollout):
         return body
     page = blake2b(msgpack.packb(body["hosts"]), digest_size=8).hexdigest()
     return {**body, "page": page, **({"hosts": []} if page == read.unless else {})}

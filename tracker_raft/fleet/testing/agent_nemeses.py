@@ -18,7 +18,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from pathlib import Path
 
-from tracker_raft.client import TrackerClient
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.errors import BadRequest, LocalError
 from tracker_raft.fleet.testing.agents import POLL_S, PUBLISHER, START_S, STORE_BYTES, Agents
 from tracker_raft.support import arguments

@@ -12,12 +12,13 @@ from pathlib import Path
 from shutil import rmtree
 from tempfile import mkdtemp
 
-from tracker_raft.client import RolloutHost, TrackerClient
-from tracker_raft.cluster import Cluster
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.cluster.command_process import CommandProcess
+from tracker_raft.cluster.local import Cluster
 from tracker_raft.errors import LocalError, NotFound
+from tracker_raft.fleet.client.results import RolloutHost
 from tracker_raft.fleet.protocol.placements import RolloutState
-from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.settings import NO_AGENT, NO_IDENTITY
 from tracker_raft.support.arguments import (
     Duration,

@@ -9,7 +9,7 @@ from itertools import count
 from types import TracebackType
 from typing import Any, Self
 
-from tracker_raft.client import TrackerClient
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.errors import LocalError
 from tracker_raft.fleet.testing.agents import PUBLISHER
 from tracker_raft.testing.cluster import ChaosCluster, require_chaos

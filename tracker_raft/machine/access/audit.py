@@ -30,11 +30,9 @@ from tracker_raft.machine.snapshot.table import Row, Table, all_rows
 from tracker_raft.protocol.access import KEY_CHARS_MIN, Actor, check_actor
 from tracker_raft.protocol.audit import Audit, NoteAction, check_note_id
 from tracker_raft.protocol.changes import Place
-from tracker_raft.protocol.commands import (
-    Operation,
-    Publish,
-)
 from tracker_raft.protocol.fields import LABEL_BYTES_MAX, NAME_BYTES_MAX, check_text
+from tracker_raft.protocol.files import Publish
+from tracker_raft.protocol.operation import Operation
 from tracker_raft.support.labels import LABELS_CHARS_MAX
 
 RUN_MAX: Final = 128

@@ -29,15 +29,15 @@ from tracker_raft.machine.snapshot import row_checks
 from tracker_raft.machine.snapshot.digest import Digest
 from tracker_raft.machine.snapshot.table import Row, Table, all_rows
 from tracker_raft.protocol.access import Actor, check_key
-from tracker_raft.protocol.commands import (
+from tracker_raft.protocol.entries import LoggedOperation
+from tracker_raft.protocol.namespaces import (
     CloseNamespace,
     DissolveNamespace,
     NamespaceRole,
     Namespaces,
+    check_namespace,
     namespace_of,
 )
-from tracker_raft.protocol.entries import LoggedOperation
-from tracker_raft.protocol.namespaces import check_namespace
 from tracker_raft.versions import Features
 
 View = Callable[[str], bool]

@@ -8,15 +8,33 @@ from typing import TYPE_CHECKING
 from tracker_raft.errors import Conflict, Forbidden, NotFound, Unsupported
 from tracker_raft.machine.access.namespaces import is_within, rules
 from tracker_raft.machine.handlers.dispatch import Call, handler
-from tracker_raft.protocol import commands as ops
+from tracker_raft.protocol.access import Actor
+from tracker_raft.protocol.namespaces import (
+    CloseNamespace,
+    CreateNamespace,
+    DissolveNamespace,
+    GiveNamespace,
+    Grant,
+    LeaveNamespace,
+    NamespaceMembers,
+    Namespaces,
+)
 from tracker_raft.protocol.operation import Reply
+from tracker_raft.protocol.publishers import ReadPublishers, SignPublishers
+from tracker_raft.protocol.quotas import ReadQuota, SetQuota
+from tracker_raft.protocol.role_requests import (
+    AnswerRequest,
+    RequestRole,
+    RequestState,
+    RoleRequests,
+)
 
 if TYPE_CHECKING:
     from tracker_raft.machine.tables import Tables
 
 
 @handler
-def create_namespace(op: ops.CreateNamespace, tables: Tables, call: Call) -> Reply:
+def create_namespace(op: CreateNamespace, tables: Tables, call: Call) -> Reply:
     actor = _identified(call)
     owner = actor.key
     if op.owner:
@@ -29,7 +47,7 @@ def create_namespace(op: ops.CreateNamespace, tables: Tables, call: Call) -> Rep
 
 
 @handler
-def grant(op: ops.Grant, tables: Tables, call: Call) -> Reply:
+def grant(op: Grant, tables: Tables, call: Call) -> Reply:
     members = tables.namespaces.owned(op.namespace, call.actor).roles
     key = tables.access.find(op.user, None if op.role else members)
     tables.namespaces.grant(op.namespace, key, op.role, call.actor)
@@ -38,7 +56,7 @@ def grant(op: ops.Grant, tables: Tables, call: Call) -> Reply:
 
 
 @handler
-def give_namespace(op: ops.GiveNamespace, tables: Tables, call: Call) -> Reply:
+def give_namespace(op: GiveNamespace, tables: Tables, call: Call) -> Reply:
     tables.namespaces.owned(op.namespace, call.actor)
     key = tables.access.find(op.user)
     tables.namespaces.give(op.namespace, key, call.actor)
@@ -47,20 +65,20 @@ def give_namespace(op: ops.GiveNamespace, tables: Tables, call: Call) -> Reply:
 
 
 @handler
-def leave_namespace(op: ops.LeaveNamespace, tables: Tables, call: Call) -> Reply:
+def leave_namespace(op: LeaveNamespace, tables: Tables, call: Call) -> Reply:
     tables.namespaces.leave(op.namespace, call.actor)
     tables.requests.forget(op.namespace, call.key)
     return {}
 
 
 @handler
-def close_namespace(op: ops.CloseNamespace, tables: Tables, call: Call) -> Reply:
+def close_namespace(op: CloseNamespace, tables: Tables, call: Call) -> Reply:
     tables.namespaces.close(op, call.actor)
     return {}
 
 
 @handler
-def dissolve_namespace(op: ops.DissolveNamespace, tables: Tables, call: Call) -> Reply:
+def dissolve_namespace(op: DissolveNamespace, tables: Tables, call: Call) -> Reply:
     tables.namespaces.dissolve(op, call.actor)
     tables.requests.dissolved(op.namespace)
     tables.publishers.forget(op.namespace)
@@ -69,7 +87,7 @@ def dissolve_namespace(op: ops.DissolveNamespace, tables: Tables, call: Call) ->
 
 
 @handler
-def sign_publishers(op: ops.SignPublishers, tables: Tables, call: Call) -> Reply:
+def sign_publishers(op: SignPublishers, tables: Tables, call: Call) -> Reply:
     tables.namespaces.owned(op.namespace, _identified(call))
     tables.publishers.append(op, call.key)
     tables.fleet.publishers_changed(op.namespace)
@@ -77,25 +95,25 @@ def sign_publishers(op: ops.SignPublishers, tables: Tables, call: Call) -> Reply
 
 
 @handler
-def publishers(op: ops.ReadPublishers, tables: Tables, call: Call) -> Reply:
+def publishers(op: ReadPublishers, tables: Tables, call: Call) -> Reply:
     is_seen = tables.namespaces.sees(call.actor, op.namespace)
     return {"lists": [*tables.publishers.chain(op.namespace)] if is_seen else []}
 
 
 @handler
-def namespaces(op: ops.Namespaces, tables: Tables, call: Call) -> Reply:
+def namespaces(op: Namespaces, tables: Tables, call: Call) -> Reply:
     return tables.namespaces.page(op, call.actor)
 
 
 @handler
-def members(op: ops.NamespaceMembers, tables: Tables, call: Call) -> Reply:
+def members(op: NamespaceMembers, tables: Tables, call: Call) -> Reply:
     roles = sorted(tables.namespaces.roles(op.namespace, call.actor).items())
     name_of = tables.access.name_of
     return {"members": [{"key": key, "name": name_of(key), "role": role} for key, role in roles]}
 
 
 @handler
-def request_role(op: ops.RequestRole, tables: Tables, call: Call) -> Reply:
+def request_role(op: RequestRole, tables: Tables, call: Call) -> Reply:
     actor = _identified(call)
     found = tables.namespaces.role_of(actor.key, op.namespace)
     if is_within(op.role, found):
@@ -105,7 +123,7 @@ def request_role(op: ops.RequestRole, tables: Tables, call: Call) -> Reply:
 
 
 @handler
-def answer_request(op: ops.AnswerRequest, tables: Tables, call: Call) -> Reply:
+def answer_request(op: AnswerRequest, tables: Tables, call: Call) -> Reply:
     """Accept or refuse a request for a role. Accepting gives exactly the role that was asked
     for."""
     tables.namespaces.owned(op.namespace, call.actor)
@@ -115,7 +133,7 @@ def answer_request(op: ops.AnswerRequest, tables: Tables, call: Call) -> Reply:
     request = waiting[tables.access.find(op.user, waiting)]
     key, name = request.key, tables.access.name_of(request.key)
     if not op.role:
-        tables.requests.answer(request, ops.RequestState.REFUSED)
+        tables.requests.answer(request, RequestState.REFUSED)
     elif not is_within(request.role, op.role):
         raise Conflict(
             f"{name or key[:16]} asks to be {request.role} of {op.namespace!r}, not {op.role}; "
@@ -123,12 +141,12 @@ def answer_request(op: ops.AnswerRequest, tables: Tables, call: Call) -> Reply:
         )
     else:
         tables.namespaces.grant(op.namespace, key, request.role, call.actor)
-        tables.requests.answer(request, ops.RequestState.ACCEPTED)
+        tables.requests.answer(request, RequestState.ACCEPTED)
     return {"key": key, "name": name, "role": request.role}
 
 
 @handler
-def role_requests(op: ops.RoleRequests, tables: Tables, call: Call) -> Reply:
+def role_requests(op: RoleRequests, tables: Tables, call: Call) -> Reply:
     sees = partial(tables.namespaces.sees, call.actor)
     answers = partial(tables.namespaces.answers, call.actor)
     return tables.requests.page(
@@ -137,13 +155,13 @@ def role_requests(op: ops.RoleRequests, tables: Tables, call: Call) -> Reply:
 
 
 @handler
-def set_quota(op: ops.SetQuota, tables: Tables, call: Call) -> Reply:
+def set_quota(op: SetQuota, tables: Tables, call: Call) -> Reply:
     tables.accounts.change(op)
     return tables.accounts.shown(op.key, is_operator=tables.access.is_operator(op.key))
 
 
 @handler
-def quota(op: ops.ReadQuota, tables: Tables, call: Call) -> Reply:
+def quota(op: ReadQuota, tables: Tables, call: Call) -> Reply:
     if op.key in ("", call.key):
         return tables.accounts.shown(call.key, is_operator=rules(call.actor))
     if not rules(call.actor):
@@ -151,7 +169,7 @@ def quota(op: ops.ReadQuota, tables: Tables, call: Call) -> Reply:
     return tables.accounts.shown(op.key, is_operator=tables.access.is_operator(op.key))
 
 
-def _identified(call: Call) -> ops.Actor:
+def _identified(call: Call) -> Actor:
     if call.actor is None:
         raise Unsupported("a cluster without identity has no namespaces; nothing was done")
     return call.actor

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any, Final, get_type_hints
 
-from tracker_raft.protocol.commands import Actor
+from tracker_raft.protocol.access import Actor
 from tracker_raft.protocol.operation import Kind, Operation, Reply
 from tracker_raft.protocol.operation_list import DECLARED
 from tracker_raft.support.structs import dataclass
@@ -48,7 +48,9 @@ def handler[H: Handler](function: H) -> H:
     # The module of ``Tables`` imports the handlers, so they import it only for type checking.
     cls: type[Operation] = get_type_hints(function, localns={"Tables": object})["op"]
     if DECLARED.get(cls.op) is not cls or not _needs_handler(cls):
-        raise TypeError(f"{cls.__name__} is not a logged operation or read of protocol/commands.py")
+        raise TypeError(
+            f"{cls.__name__} is not a logged operation or read of protocol/operation_list.py"
+        )
     if HANDLERS.setdefault(cls, function) is not function:
         raise TypeError(f"{cls.op} has two handlers")
     return function

@@ -8,8 +8,20 @@ from tracker_raft.errors import Conflict, NotFound
 from tracker_raft.machine.handlers.dispatch import Call, handler
 from tracker_raft.machine.names.conditions import require_at, require_content
 from tracker_raft.machine.names.record import VersionHistory, require_signed
-from tracker_raft.protocol import commands as ops
+from tracker_raft.protocol.batches import NextVersions, PublishMany
+from tracker_raft.protocol.fields import split_reference, split_version
+from tracker_raft.protocol.files import List, Lookup, Publish, PublishIf, Remove, RemoveIf, Versions
 from tracker_raft.protocol.operation import Reply
+from tracker_raft.protocol.records import FileRecord
+from tracker_raft.protocol.retention import (
+    ReadDropped,
+    Retention,
+    RetentionOf,
+    SetOwnRetention,
+    SetRetention,
+    Tag,
+    Untag,
+)
 from tracker_raft.protocol.signatures import time_of
 
 if TYPE_CHECKING:
@@ -17,7 +29,7 @@ if TYPE_CHECKING:
 
 
 @handler
-def publish(op: ops.Publish, tables: Tables, call: Call) -> Reply:
+def publish(op: Publish, tables: Tables, call: Call) -> Reply:
     newest = tables.registry.by_name(op.name).version if op.expected_newest else 0
     if newest != op.expected_newest:
         raise Conflict(
@@ -32,7 +44,7 @@ def publish(op: ops.Publish, tables: Tables, call: Call) -> Reply:
 
 
 @handler
-def publish_if(op: ops.PublishIf, tables: Tables, call: Call) -> Reply:
+def publish_if(op: PublishIf, tables: Tables, call: Call) -> Reply:
     registry, (index, position) = tables.registry, tables.changes.place
     history = registry.history(op.name)
     require_at(op.name, op.tag, history, op.expected)
@@ -41,7 +53,7 @@ def publish_if(op: ops.PublishIf, tables: Tables, call: Call) -> Reply:
     number, after_ms = registry.next_version(op.name)[0], time_of(history.pointer(op.tag))
     require_signed(f"{op.name}@{op.tag}", op.pointer, number, after_ms)
     registry.require_tags(op.name, (op.tag,))
-    move = ops.Tag(op.name, op.tag, number, pointer=op.pointer)
+    move = Tag(op.name, op.tag, number, pointer=op.pointer)
     published = publish(op, tables, call)
     if published["created"]:  # all that could refuse the tag is checked above
         tables.changes.place = index, position + 1
@@ -50,7 +62,7 @@ def publish_if(op: ops.PublishIf, tables: Tables, call: Call) -> Reply:
 
 
 @handler
-def publish_many(op: ops.PublishMany, tables: Tables, call: Call) -> Reply:
+def publish_many(op: PublishMany, tables: Tables, call: Call) -> Reply:
     published = tables.registry.publish_many(op, call.actor)
     if tables.bound_names.names:
         for name in op.names:
@@ -59,7 +71,7 @@ def publish_many(op: ops.PublishMany, tables: Tables, call: Call) -> Reply:
 
 
 @handler
-def remove(op: ops.Remove, tables: Tables, call: Call) -> Reply:
+def remove(op: Remove, tables: Tables, call: Call) -> Reply:
     require_content(tables.registry, op.name, op.expected_content)
     removed = tables.registry.remove(op)
     if any(tables.fleet.by_name) and tables.registry.is_new(name := op.name.partition("@")[0]):
@@ -68,8 +80,8 @@ def remove(op: ops.Remove, tables: Tables, call: Call) -> Reply:
 
 
 @handler
-def remove_if(op: ops.RemoveIf, tables: Tables, call: Call) -> Reply:
-    name, version = ops.split_version(op.name)
+def remove_if(op: RemoveIf, tables: Tables, call: Call) -> Reply:
+    name, version = split_version(op.name)
     history = tables.registry.history(name)
     history.require(name, version)
     require_at(name, "", history, op.expected)
@@ -77,7 +89,7 @@ def remove_if(op: ops.RemoveIf, tables: Tables, call: Call) -> Reply:
 
 
 @handler
-def tag(op: ops.Tag, tables: Tables, call: Call) -> Reply:
+def tag(op: Tag, tables: Tables, call: Call) -> Reply:
     require_content(tables.registry, f"{op.name}@v{op.version}", op.expected_content)
     if op.gives_up:
         tables.fleet.require_unfinished(f"{op.name}@{op.tag}", op.gives_up)
@@ -85,13 +97,13 @@ def tag(op: ops.Tag, tables: Tables, call: Call) -> Reply:
 
 
 @handler
-def untag(op: ops.Untag, tables: Tables, call: Call) -> Reply:
+def untag(op: Untag, tables: Tables, call: Call) -> Reply:
     require_content(tables.registry, f"{op.name}@v{op.expected}", op.expected_content)
     return tables.registry.untag(op)
 
 
 @handler
-def set_retention(op: ops.SetRetention, tables: Tables, call: Call) -> Reply:
+def set_retention(op: SetRetention, tables: Tables, call: Call) -> Reply:
     is_repeat = op.versions_kept == tables.settings.versions_kept and not op.trim
     shown = tables.settings.change(op)
     tables.sweep.begin(call.time_ms)
@@ -105,12 +117,12 @@ def set_retention(op: ops.SetRetention, tables: Tables, call: Call) -> Reply:
 
 
 @handler
-def set_own_retention(op: ops.SetOwnRetention, tables: Tables, call: Call) -> Reply:
+def set_own_retention(op: SetOwnRetention, tables: Tables, call: Call) -> Reply:
     return tables.registry.set_own_retention(op.name, op.versions_kept)
 
 
 @handler
-def retention_of(op: ops.RetentionOf, tables: Tables, call: Call) -> Reply:
+def retention_of(op: RetentionOf, tables: Tables, call: Call) -> Reply:
     require_seen(op.name, tables, call)
     history = tables.registry.history(op.name)
     kept = tables.registry.versions_kept(history)
@@ -121,17 +133,17 @@ def retention_of(op: ops.RetentionOf, tables: Tables, call: Call) -> Reply:
 
 
 @handler
-def dropped(op: ops.ReadDropped, tables: Tables, call: Call) -> Reply:
+def dropped(op: ReadDropped, tables: Tables, call: Call) -> Reply:
     return {"contents": [*filter(tables.registry.is_dropped, op.contents)]}
 
 
 @handler
-def retention(op: ops.Retention, tables: Tables, call: Call) -> Reply:
+def retention(op: Retention, tables: Tables, call: Call) -> Reply:
     return tables.settings.shown()
 
 
 @handler
-def lookup(op: ops.Lookup, tables: Tables, call: Call) -> Reply:
+def lookup(op: Lookup, tables: Tables, call: Call) -> Reply:
     if op.content:
         found = _by_content(op.content, tables, call)
     else:
@@ -140,7 +152,7 @@ def lookup(op: ops.Lookup, tables: Tables, call: Call) -> Reply:
 
 
 @handler
-def versions(op: ops.Versions, tables: Tables, call: Call) -> Reply:
+def versions(op: Versions, tables: Tables, call: Call) -> Reply:
     _record(op.name, tables, call)  # raises if there is none
     history = tables.registry.history(op.name)
     older = [one for one in history.kept if not op.before or one.version < op.before]
@@ -152,7 +164,7 @@ def versions(op: ops.Versions, tables: Tables, call: Call) -> Reply:
 
 
 @handler
-def next_versions(op: ops.NextVersions, tables: Tables, call: Call) -> Reply:
+def next_versions(op: NextVersions, tables: Tables, call: Call) -> Reply:
     sees = tables.namespaces.view(call.actor)
     shown = [name if sees is None or sees(name) else "" for name in op.names]
     found: Reply = {"next": [tables.registry.next_version(name) for name in shown]}
@@ -161,7 +173,7 @@ def next_versions(op: ops.NextVersions, tables: Tables, call: Call) -> Reply:
 
 
 @handler
-def list_names(op: ops.List, tables: Tables, call: Call) -> Reply:
+def list_names(op: List, tables: Tables, call: Call) -> Reply:
     found = tables.registry.page(op, tables.namespaces.view(call.actor))
     return tables.sweep.show(found, call.time_ms)
 
@@ -171,7 +183,7 @@ def require_seen(reference: str, tables: Tables, call: Call) -> None:
     exist."""
     sees = tables.namespaces.view(call.actor)
     if sees is not None:
-        name, wanted = ops.split_reference(reference)
+        name, wanted = split_reference(reference)
         if not sees(name):
             VersionHistory().record(name, wanted)
 
@@ -188,7 +200,7 @@ def _by_content(content: bytes, tables: Tables, call: Call) -> Reply:
         return {"files": [one.to_wire() for one in staged], "more": False}
 
 
-def _record(reference: str, tables: Tables, call: Call) -> ops.FileRecord:
+def _record(reference: str, tables: Tables, call: Call) -> FileRecord:
     """Return the published or staged version that ``reference`` names. Raises :class:`NotFound`,
     with a hint if the name is bound to an origin."""
     require_seen(reference, tables, call)

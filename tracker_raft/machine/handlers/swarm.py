@@ -8,22 +8,22 @@ from typing import TYPE_CHECKING
 from tracker_raft.errors import LimitReached
 from tracker_raft.machine.access.namespaces import View
 from tracker_raft.machine.handlers.dispatch import Call, handler
-from tracker_raft.protocol import commands as ops
 from tracker_raft.protocol.operation import Reply
+from tracker_raft.protocol.swarm import Complete, Join, JoinMany, Leave, Peers
 
 if TYPE_CHECKING:
     from tracker_raft.machine.tables import Tables
 
 
 @handler
-def join(op: ops.Join, tables: Tables, call: Call) -> Reply:
+def join(op: Join, tables: Tables, call: Call) -> Reply:
     joined = tables.swarm.join(op, call.time_ms)
     tables.unseeded.forget(op.content)
     return joined
 
 
 @handler
-def join_many(op: ops.JoinMany, tables: Tables, call: Call) -> Reply:
+def join_many(op: JoinMany, tables: Tables, call: Call) -> Reply:
     if op.continues:
         tables.swarm.require_lease(op.peer, call.time_ms)
     first, *others = op.joins()
@@ -36,17 +36,17 @@ def join_many(op: ops.JoinMany, tables: Tables, call: Call) -> Reply:
 
 
 @handler
-def complete(op: ops.Complete, tables: Tables, call: Call) -> Reply:
+def complete(op: Complete, tables: Tables, call: Call) -> Reply:
     return tables.swarm.complete(op)
 
 
 @handler
-def leave(op: ops.Leave, tables: Tables, call: Call) -> Reply:
+def leave(op: Leave, tables: Tables, call: Call) -> Reply:
     return tables.swarm.leave(op, call.time_ms)
 
 
 @handler
-def peers(op: ops.Peers, tables: Tables, call: Call) -> Reply:
+def peers(op: Peers, tables: Tables, call: Call) -> Reply:
     sees = tables.namespaces.view(call.actor)
     if sees is not None and _is_hidden(tables, op.content, sees):
         return {"peers": [], "total": 0}

@@ -13,7 +13,7 @@ from collections.abc import Iterator, Sequence
 from sortedcontainers import SortedList
 
 from tracker_raft.machine.wide_dict import WideDict, set_each_default
-from tracker_raft.protocol.commands import CONTENT_ID_BYTES
+from tracker_raft.protocol.fields import CONTENT_ID_BYTES
 
 
 class ContentIndex:

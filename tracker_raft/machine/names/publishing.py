@@ -20,8 +20,8 @@ from tracker_raft.machine.names.about import abouts_of
 from tracker_raft.machine.names.record import NewName
 from tracker_raft.machine.names.registry import Registry
 from tracker_raft.machine.sessions import SessionTable
-from tracker_raft.protocol.commands import Publish, is_plain, plain_contents, plain_names
 from tracker_raft.protocol.entries import ROW, SIGNED_ROW, LoggedOperation
+from tracker_raft.protocol.files import Publish, is_plain, plain_contents, plain_names
 from tracker_raft.protocol.signatures import are_for_first_versions
 
 _LENGTHS: Final = ROW, SIGNED_ROW

@@ -30,7 +30,10 @@ import msgpack
 from tracker_raft.errors import BadRequest, Conflict, NotFound, Outdated
 from tracker_raft.machine.names import about as described
 from tracker_raft.machine.names.about import About, meta_in
-from tracker_raft.protocol.commands import FileRecord, NewFile, Publish, Tag, Untag
+from tracker_raft.protocol.batches import NewFile
+from tracker_raft.protocol.files import Publish
+from tracker_raft.protocol.records import FileRecord
+from tracker_raft.protocol.retention import Tag, Untag
 from tracker_raft.protocol.signatures import time_of, version_of
 
 Tags = tuple[tuple[str, int], ...]

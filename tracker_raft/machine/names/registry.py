@@ -67,25 +67,16 @@ from tracker_raft.machine.snapshot.digest import Digest
 from tracker_raft.machine.snapshot.table import Row, Table, all_rows
 from tracker_raft.machine.swarm.unseeded import UnseededContents
 from tracker_raft.machine.wide_dict import WideDict, any_in, get_each, set_each
+from tracker_raft.protocol.access import Actor
+from tracker_raft.protocol.batches import NewFile, PublishMany
 from tracker_raft.protocol.changes import TAGGED, UNTAGGED, Place
-from tracker_raft.protocol.commands import (
-    Actor,
-    FileRecord,
-    List,
-    NewFile,
-    Publish,
-    PublishMany,
-    Remove,
-    Tag,
-    Untag,
-    namespace_of,
-    split_reference,
-    split_version,
-)
+from tracker_raft.protocol.fields import split_reference, split_version
+from tracker_raft.protocol.files import List, Publish, Remove
 from tracker_raft.protocol.name_patterns import NamePattern
+from tracker_raft.protocol.namespaces import namespace_of
 from tracker_raft.protocol.reasons import Pressure, Reason, standing
-from tracker_raft.protocol.records import TAGS_MAX
-from tracker_raft.protocol.retention import TRIMMED_MAX
+from tracker_raft.protocol.records import TAGS_MAX, FileRecord
+from tracker_raft.protocol.retention import TRIMMED_MAX, Tag, Untag
 from tracker_raft.protocol.signatures import are_for_first_versions, time_of
 from tracker_raft.versions import Features
 

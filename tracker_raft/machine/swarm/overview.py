@@ -11,8 +11,8 @@ from typing import Any, Final
 
 from tracker_raft.machine.names.registry import Registry
 from tracker_raft.machine.swarm.swarm_table import Lease, SwarmSize, SwarmTable
-from tracker_raft.protocol.commands import Peers
 from tracker_raft.protocol.records import FileRecord
+from tracker_raft.protocol.swarm import Peers
 from tracker_raft.support.structs import dataclass
 
 PEERS_MAX: Final = 100

@@ -39,14 +39,8 @@ from tracker_raft.machine.snapshot.digest import Digest, Item
 from tracker_raft.machine.snapshot.table import Row, Table
 from tracker_raft.machine.swarm.zones import Zones, rotated
 from tracker_raft.machine.wide_dict import WideDict
-from tracker_raft.protocol.commands import (
-    CONTENT_ID_BYTES,
-    Complete,
-    Join,
-    Leave,
-    Peers,
-)
-from tracker_raft.protocol.fields import LABEL_BYTES_MAX, check_peer, check_text
+from tracker_raft.protocol.fields import CONTENT_ID_BYTES, LABEL_BYTES_MAX, check_peer, check_text
+from tracker_raft.protocol.swarm import Complete, Join, Leave, Peers
 from tracker_raft.support.structs import dataclass
 from tracker_raft.versions import Features
 

@@ -13,8 +13,8 @@ from collections.abc import Callable
 from functools import partial
 
 from tracker_raft.config import NodeConfig
-from tracker_raft.protocol.commands import INTEGER_MAX, check_int
 from tracker_raft.protocol.entries import INDEX_MAX
+from tracker_raft.protocol.fields import check_int
 from tracker_raft.protocol.wire import Message
 from tracker_raft.raft.election import events, policy
 from tracker_raft.raft.election.events import LastLog, NodeState, PreVote
@@ -28,6 +28,7 @@ from tracker_raft.raft.engine.filters import TERM_JUMP_MAX
 from tracker_raft.raft.interfaces import Links, Reconnect, Scheduler
 from tracker_raft.raft.log.journal import SegmentJournal
 from tracker_raft.raft.membership.members import Membership
+from tracker_raft.support.checks import INTEGER_MAX
 from tracker_raft.support.output.elections import because
 from tracker_raft.support.output.rare_log import RareLog
 

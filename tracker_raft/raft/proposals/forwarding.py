@@ -30,9 +30,9 @@ from typing import Any, Final
 
 from tracker_raft.config import NodeConfig
 from tracker_raft.errors import BadRequest, P2PError, TooLarge, UnknownOperation
-from tracker_raft.machine import LOG_OPERATIONS, ROW_OPERATIONS
-from tracker_raft.protocol.commands import INTEGER_MAX, check_int
+from tracker_raft.machine.operations import LOG_OPERATIONS, ROW_OPERATIONS
 from tracker_raft.protocol.entries import operation_name, unpack_operations
+from tracker_raft.protocol.fields import check_int
 from tracker_raft.protocol.wire import Message
 from tracker_raft.raft.engine.engine import Engine, Role
 from tracker_raft.raft.interfaces import Links, MachineHost
@@ -41,6 +41,7 @@ from tracker_raft.raft.proposals.queue import ProposalQueue
 from tracker_raft.raft.proposals.read_index import Reads
 from tracker_raft.raft.wakeups import StepKind, StepScheduler
 from tracker_raft.support.boundary import Boundary
+from tracker_raft.support.checks import INTEGER_MAX
 from tracker_raft.versions import NEWEST, OLDEST, RAISE_VERSION
 
 PACKED_SINCE: Final = 2

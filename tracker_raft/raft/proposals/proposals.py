@@ -12,7 +12,8 @@ from functools import partial
 from operator import attrgetter
 
 from tracker_raft.config import NodeConfig
-from tracker_raft.machine import Applied, Outcome, bound
+from tracker_raft.machine.applied import Applied, Outcome
+from tracker_raft.machine.names.record import bound
 from tracker_raft.protocol import founding, wire
 from tracker_raft.protocol.entries import pack_entry, pack_operation
 from tracker_raft.raft.election.transfer import LeadershipTransfer

@@ -29,7 +29,7 @@ from operator import attrgetter
 from tracker_raft import versions
 from tracker_raft.config import NodeConfig
 from tracker_raft.errors import Busy, NoLeader, OutcomeUnknown, P2PError, TooLarge
-from tracker_raft.protocol.commands import Publish
+from tracker_raft.protocol.files import Publish
 from tracker_raft.protocol.operation_list import RENEW_MANY, STEERING, too_early
 from tracker_raft.raft.interfaces import MachineHost
 from tracker_raft.raft.proposals.admission import AdmissionControl

@@ -21,7 +21,7 @@ from heapq import heapify, heappop, heappush
 
 from tracker_raft.config import NodeConfig
 from tracker_raft.errors import Busy, NoLeader, P2PError
-from tracker_raft.protocol.commands import Level
+from tracker_raft.protocol.operation import Level
 from tracker_raft.raft.engine.engine import Engine
 from tracker_raft.raft.interfaces import Links
 from tracker_raft.raft.membership.members import Membership

@@ -33,7 +33,7 @@ from typing import Any
 import msgpack
 
 from tracker_raft.errors import BadRequest, Damaged, LocalError, P2PError, Unsupported
-from tracker_raft.machine import TrackerMachine
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.raft.log.directory import Storage
 from tracker_raft.raft.membership.configuration import Configuration
 from tracker_raft.raft.membership.members import IndexedConfiguration

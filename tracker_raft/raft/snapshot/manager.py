@@ -29,8 +29,8 @@ from typing import NamedTuple, Protocol
 
 from tracker_raft.config import NodeConfig
 from tracker_raft.errors import LocalError, P2PError, ShuttingDown, Unavailable, Unsupported
-from tracker_raft.machine import TrackerMachine
 from tracker_raft.machine.snapshot.cursor import SnapshotCursor
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.protocol.wire import Message
 from tracker_raft.raft.interfaces import Links, Scheduler
 from tracker_raft.raft.log.directory import DiskWriter, Done, Storage

@@ -20,7 +20,7 @@ from __future__ import annotations
 import zlib
 
 from tracker_raft.errors import Damaged, LocalError, Unsupported
-from tracker_raft.machine import TrackerMachine
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.protocol.entries import INDEX_MAX
 from tracker_raft.raft.engine.engine import INERT, REGULAR
 from tracker_raft.raft.log.directory import Storage

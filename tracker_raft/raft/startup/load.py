@@ -8,7 +8,7 @@ snapshot: entries would be missing, and the node neither votes nor leads.
 from __future__ import annotations
 
 from tracker_raft.errors import Damaged, LocalError
-from tracker_raft.machine import TrackerMachine
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.raft.log.directory import Storage
 from tracker_raft.raft.log.head import ADVICE
 from tracker_raft.raft.log.journal import NO_OP, SEGMENT_BYTES, SegmentJournal

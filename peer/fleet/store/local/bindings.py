@@ -32,8 +32,8 @@ from peer.fleet.store.disk import DISK, Disk
 from peer.fleet.store.layout import StoreLayout
 from peer.fleet.store.local.binding_files import BindingFiles
 from tracker_raft.errors import P2PError
-from tracker_raft.protocol.commands import FileRecord, split_reference
-from tracker_raft.protocol.fields import is_wide_tag
+from tracker_raft.protocol.fields import is_wide_tag, split_reference
+from tracker_raft.protocol.records import FileRecord
 
 REFRESH_S: Final = 60.0
 """The time of a binding that has not changed is written at most this often."""

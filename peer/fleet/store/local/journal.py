@@ -21,7 +21,7 @@ import msgpack
 from peer.files.destination import explained
 from peer.fleet.store.disk import BESIDE, Disk
 from tracker_raft.errors import P2PError
-from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.records import FileRecord
 
 SWITCHES: Final = "switches"
 

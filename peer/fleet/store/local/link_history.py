@@ -23,7 +23,7 @@ from peer.fleet.store.disk import Disk
 from peer.fleet.store.local.bindings import Binding, Bindings, decode, encode
 from peer.fleet.store.local.directory import top_of
 from peer.fleet.store.local.links import Links, link_of
-from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.records import FileRecord
 
 LINKS: Final = "links"
 KEPT_MAX: Final = 4

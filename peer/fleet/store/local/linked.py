@@ -13,11 +13,11 @@ from pathlib import Path
 from peer.content.manifest import Kind, parents_of
 from peer.files.removal import directories_below, files_below
 from peer.files.scan import Scanned
-from peer.fleet.store import ContentStore
 from peer.fleet.store.file_times import is_marked
+from peer.fleet.store.store import ContentStore
 from peer.progress import Fetched
 from tracker_raft.errors import LocalError, NotFound
-from tracker_raft.protocol.commands import ContentId
+from tracker_raft.protocol.fields import ContentId
 from tracker_raft.support.system import real_time as time
 
 

@@ -22,7 +22,7 @@ from typing import Final
 from peer.content.manifest import parents_of
 from peer.fleet.store.disk import BESIDE, Disk, Link
 from peer.fleet.store.local.trees import inside, text_of
-from tracker_raft.protocol.commands import parse_content_hex, split_reference
+from tracker_raft.protocol.fields import parse_content_hex, split_reference
 
 VERSIONS: Final = "@versions"
 SEGMENT_BYTES_MAX: Final = 255

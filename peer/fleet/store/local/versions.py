@@ -24,7 +24,6 @@ import msgpack
 
 from peer.content.manifest import parents_of
 from peer.files.destination import explained
-from peer.fleet.store import ContentStore
 from peer.fleet.store.file_times import date_after
 from peer.fleet.store.inventory import Inventory
 from peer.fleet.store.layout import ContentDirectory, StoreLayout
@@ -39,8 +38,9 @@ from peer.fleet.store.local.trees import (
     is_file_in,
     writable,
 )
+from peer.fleet.store.store import ContentStore
 from tracker_raft.errors import LocalError, NotFound
-from tracker_raft.protocol.commands import parse_content_hex
+from tracker_raft.protocol.fields import parse_content_hex
 
 LINKED: Final = "linked"
 SYNCED_ENTRIES_MAX: Final = 16

@@ -13,7 +13,7 @@ from peer.cli import group
 from peer.fetching.destinations import kind_of
 from peer.files.scan import scan
 from tracker_raft.errors import BadRequest, LocalError
-from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.records import FileRecord
 
 
 def texts(top):

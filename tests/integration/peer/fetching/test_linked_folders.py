@@ -15,8 +15,8 @@ import peer
 from peer import Peer
 from peer.files.scan import scan
 from peer.fleet.following import loaded_copy
-from peer.fleet.store import ContentStore
 from peer.fleet.store.local import directory
+from peer.fleet.store.store import ContentStore
 from tracker_raft.errors import LocalError, P2PError
 
 __all__ = ["own_shelves", "publisher"]

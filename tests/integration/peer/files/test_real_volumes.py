@@ -41,7 +41,7 @@ from peer.files.live import Live
 from peer.files.local_copy import LocalCopy
 from peer.files.partial import BeingFetched, is_held
 from peer.files.scan import scan
-from peer.fleet.store import ContentStore
+from peer.fleet.store.store import ContentStore
 from tracker_raft.errors import LocalError
 from tracker_raft.support.system.own_files import write_whole
 from tracker_raft.support.system.stopping import Stopper

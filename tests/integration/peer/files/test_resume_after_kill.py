@@ -23,14 +23,14 @@ from peer.files.store import part_path
 from peer.limits import RUN_PIECES_MAX
 from peer.transfer.download.downloader import Download, DownloadOptions
 from peer.transfer.download.interfaces import TrackerView
-from tracker_raft.protocol.commands import PeerRecord
+from tracker_raft.protocol.records import PeerRecord
 
 FETCH = """
 import sys
 from pathlib import Path
 from peer.transfer.download.downloader import Download, DownloadOptions
 from peer.transfer.download.interfaces import TrackerView
-from tracker_raft.protocol.commands import PeerRecord
+from tracker_raft.protocol.records import PeerRecord
 content, destination, address = sys.argv[1:]
 record = PeerRecord("seeder", address, True)
 Download(

@@ -14,7 +14,7 @@ from peer.following.superseded import LOOK_S, CancelWhenSuperseded
 from peer.tasks import Cancel
 from peer.transfer.download.name_watch import NameWatch
 from tracker_raft import Cluster, ContentId, FileRecord, TrackerClient, Unavailable
-from tracker_raft.client import Release
+from tracker_raft.fleet.client.release import Release
 from tracker_raft.fleet.protocol.releases import ReleaseState
 from tracker_raft.support.lateness import PATIENCE_S
 

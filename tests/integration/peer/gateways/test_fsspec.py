@@ -23,7 +23,7 @@ from waiting import LIMIT_S, wait_until
 from peer import Peer
 from peer.transfer.download.downloader import Download
 from tracker_raft import TrackerClient
-from tracker_raft.cluster import Cluster
+from tracker_raft.cluster.local import Cluster
 from tracker_raft.errors import NoTracker
 
 fsspec = pytest.importorskip("fsspec")

@@ -17,7 +17,7 @@ from waiting import LIMIT_S, wait_until
 from peer import Peer
 from peer.fleet.agent import bound, placed_jobs
 from peer.origins import session
-from tracker_raft.client import TrackerClient
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.config import ClientConfig
 from tracker_raft.errors import Forbidden
 from tracker_raft.origins.protocol.placed_repos import BOUND_TO, repo_name

@@ -8,7 +8,7 @@ from gateways.image_world import ImageWorld
 from origins.registries import basic
 from waiting import wait_until
 
-from peer.fleet.store import ContentStore
+from peer.fleet.store.store import ContentStore
 from peer.gateways.oci import catalog, preheat
 from peer.origins.oci.manifests import own_platform
 

@@ -17,7 +17,7 @@ from peer.origins.oci.logins import own_login
 from peer.origins.oci.manifests import own_platform
 from peer.origins.oci.names import Repository
 from tracker_raft.config import MachineLimits
-from tracker_raft.protocol.commands import PeerRecord
+from tracker_raft.protocol.records import PeerRecord
 
 LAYER = random.Random(2).randbytes(9_000_000)
 BLOB, TAG = f"blobs/{digest_of(LAYER)}", "manifests/1"

@@ -19,7 +19,8 @@ from peer.origins import draft, last_resort, work
 from peer.origins.files import OriginFile
 from peer.transfer.swarm import budget
 from tracker_raft.config import MIB
-from tracker_raft.protocol.commands import ClaimPart, PeerRecord, ReadOrigin
+from tracker_raft.origins.protocol.operations import ClaimPart, ReadOrigin
+from tracker_raft.protocol.records import PeerRecord
 
 pytestmark = pytest.mark.full
 

@@ -11,8 +11,8 @@ from origins.origin_world import NAME, quick_world
 
 from peer.files import holes
 from peer.fleet.agent.bound import BoundNames
-from peer.fleet.store import ContentStore
 from peer.fleet.store.disk import Disk
+from peer.fleet.store.store import ContentStore
 from peer.tasks import Scope
 from tracker_raft.config import MIB
 

@@ -28,7 +28,7 @@ from peer.origins.opening import open_origin
 from peer.origins.urls import encoded_url
 from tracker_raft.config import MIB
 from tracker_raft.errors import BadRequest, NotFound
-from tracker_raft.protocol.commands import check_new_url
+from tracker_raft.origins.protocol.operations import check_new_url
 
 OLD, NEW = (random.Random(seed).randbytes(3 * MIB + 5) for seed in (1, 2))
 

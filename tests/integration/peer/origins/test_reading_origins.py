@@ -21,14 +21,15 @@ from peer import Cancelled, Download, Peer
 from peer.files.scan import scan
 from peer.files.store import PieceFiles
 from peer.fleet.agent.bound import AT_ONCE_MAX, BoundNames
-from peer.fleet.store import ContentStore
+from peer.fleet.store.store import ContentStore
 from peer.origins import draft, fetching, opening, work
 from peer.origins.files import Origin, OriginChanged, OriginError, OriginFile
 from peer.tasks import Scope
-from tracker_raft.client import PartClaim
 from tracker_raft.config import MIB
 from tracker_raft.errors import Forbidden, NotFound
-from tracker_raft.protocol.commands import ContentId, ReadOrigin
+from tracker_raft.origins.client import PartClaim
+from tracker_raft.origins.protocol.operations import ReadOrigin
+from tracker_raft.protocol.fields import ContentId
 
 DATA = random.Random(7).randbytes(5 * MIB + 123)
 

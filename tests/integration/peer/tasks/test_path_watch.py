@@ -7,7 +7,8 @@ import threading
 
 import pytest
 
-from peer.tasks import PathWatch, Scope, path_events, path_watch
+from peer.tasks import Scope, path_events, path_watch
+from peer.tasks.path_watch import PathWatch
 from tracker_raft.support.system import inotify
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs inotify")

@@ -17,7 +17,7 @@ from peer.node import fetcher_of
 from peer.transfer.download import downloader
 from peer.transfer.download.pipeline import DownloadConnection
 from peer.transfer.swarm import budget
-from tracker_raft.protocol.commands import Peers
+from tracker_raft.protocol.swarm import Peers
 
 pytestmark = pytest.mark.full
 

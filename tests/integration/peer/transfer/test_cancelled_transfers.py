@@ -15,7 +15,7 @@ from peer.transfer.download.arriving import ArrivingFile
 from peer.transfer.download.downloader import Cancelled, Download
 from peer.transfer.download.interfaces import TrackerView
 from tracker_raft.errors import LocalError
-from tracker_raft.protocol.commands import PeerRecord
+from tracker_raft.protocol.records import PeerRecord
 
 NEVER_S = 100 * LIMIT_S
 

@@ -66,7 +66,7 @@ import sys
 from pathlib import Path
 from peer.transfer.download import downloader
 from peer.transfer.download.interfaces import TrackerView
-from tracker_raft.protocol.commands import PeerRecord
+from tracker_raft.protocol.records import PeerRecord
 content, address = sys.argv[1:]
 record = PeerRecord("seeder", address, True)
 download = downloader.Download(

@@ -385,7 +385,7 @@ def test_a_fetch_in_another_process_needs_little_memory(world: World) -> None:
 from pathlib import Path
 from peer.transfer.download.downloader import Download
 from peer.transfer.download.interfaces import TrackerView
-from tracker_raft.protocol.commands import PeerRecord
+from tracker_raft.protocol.records import PeerRecord
 trackers = TrackerView(lambda: [PeerRecord("seeder", "{address}", True)])
 own = PeerRecord("f", "", False)
 Download(bytes.fromhex("{content.hex()}"), Path("copy"), trackers, own).run()

@@ -10,9 +10,9 @@ from unittest.mock import Mock
 
 import pytest
 
-from tracker_raft.client import AgentRecord
 from tracker_raft.errors import NoTracker, TooFewHosts
 from tracker_raft.fleet.cli.agents_wait import wait_for_agents
+from tracker_raft.fleet.client.results import AgentRecord
 from tracker_raft.fleet.protocol.agents import AgentState
 from tracker_raft.support.system.readiness import (
     PATIENCE_S,

@@ -17,8 +17,8 @@ from quick_client import CONTENT, PATIENT, QUICK, client, publish
 from simulated_time import SimulatedTime
 from waiting import LIMIT_S
 
-from tracker_raft.client import TrackerClient
 from tracker_raft.client.features import META_FEATURE, supports
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.client.transport import connection, connections, requester
 from tracker_raft.client.transport.dial import ConnectionLost
 from tracker_raft.client.transport.requester import CLOSE_SESSION_S, REST_JITTER
@@ -34,7 +34,8 @@ from tracker_raft.errors import (
     TooLarge,
     Unsupported,
 )
-from tracker_raft.protocol.commands import Level, Lookup
+from tracker_raft.protocol.files import Lookup
+from tracker_raft.protocol.operation import Level
 
 pytestmark = pytest.mark.usefixtures("with_and_without_tls")
 

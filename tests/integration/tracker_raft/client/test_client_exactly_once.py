@@ -29,8 +29,9 @@ from tracker_raft.errors import (
     SessionExpired,
     Unavailable,
 )
-from tracker_raft.protocol import commands, wire
-from tracker_raft.protocol.commands import CloseSession
+from tracker_raft.protocol import wire
+from tracker_raft.protocol.files import Remove
+from tracker_raft.protocol.sessions import CloseSession
 
 
 @pytest.mark.parametrize(
@@ -180,7 +181,7 @@ def test_unavailable_after_a_lost_reply_is_still_unknown() -> None:
 def test_an_attempt_that_the_deadline_cuts_short_hides_no_answer() -> None:
     """Broken: the error says "silent for 0 s" of a tracker that answered why all the time."""
     now_s, here = [0.0], Address("127.0.0.1", 7001)
-    call = Call(commands.Remove("a"), Deadline(1.0, lambda: now_s[0]))
+    call = Call(Remove("a"), Deadline(1.0, lambda: now_s[0]))
     call.note_declined(here, NoLeader("no leader is reachable from here"))
     call.note_lost(here, "was silent for 0.5 s", sent=True)
     assert "was silent" in str(call.failure((here,)))

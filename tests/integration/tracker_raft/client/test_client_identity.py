@@ -17,7 +17,7 @@ from fake_tracker import FakeTracker, fail
 from patient import PATIENT, patient_client
 from waiting import LIMIT_S, wait_until
 
-from tracker_raft.client import TrackerClient
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.client.transport import dial
 from tracker_raft.config import Address
 from tracker_raft.errors import Forbidden, NoLeader, NoTracker

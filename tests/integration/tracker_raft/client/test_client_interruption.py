@@ -15,7 +15,7 @@ from fake_tracker import FakeTracker
 from patient import PATIENT
 from waiting import LIMIT_S, wait_until
 
-from tracker_raft.client import TrackerClient
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.client.transport import interruption, requester
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.transport.request_session import RequestSession

@@ -15,11 +15,11 @@ from simulated_time import SimulatedTime
 from waiting import LIMIT_S, wait_until
 
 from tracker_raft.cli.group import main
-from tracker_raft.client import TrackerClient
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.errors import BadRequest, Compacted, LocalError, NoLeader, NoTracker
 from tracker_raft.protocol import wire
 from tracker_raft.protocol.changes import Change, Place
-from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.records import FileRecord
 
 pytestmark = pytest.mark.usefixtures("with_and_without_tls")
 CONFIG = replace(

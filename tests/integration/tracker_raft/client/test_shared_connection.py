@@ -17,7 +17,8 @@ from tracker_raft.client.transport import connection, connections, interruption,
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.transport.dial import ConnectionLost
 from tracker_raft.errors import LocalError
-from tracker_raft.protocol import commands, wire
+from tracker_raft.protocol import wire
+from tracker_raft.protocol.trackers import Status
 from tracker_raft.support.system.cancel import Cancel, interrupted_by
 
 pytestmark = pytest.mark.usefixtures("with_and_without_tls")
@@ -122,7 +123,7 @@ def test_a_signal_handler_that_stops_the_reader_holds_up_no_call(start, caller):
     def ask():
         long_s = 10 * LIMIT_S  # so no time-out looks for the reply
         return tracker._requester.wait(
-            commands.Status(), Deadline(long_s), attempt_s=long_s, silence_s=long_s
+            Status(), Deadline(long_s), attempt_s=long_s, silence_s=long_s
         )
 
     def handle(*_):
@@ -171,7 +172,7 @@ def test_a_request_whose_rest_may_still_leave_counts_as_sent(monkeypatch):
         own.offered = own.queued - 1
 
     with FakeTracker() as one, client(one) as tracker:
-        tracker.call(commands.Status())
+        tracker.call(Status())
         (shared,) = tracker._requester._connections._open.values()
         own, cancel = shared._stream, Cancel()
         cancel.set()
@@ -221,7 +222,7 @@ def test_a_poll_follows_a_call_to_the_next_tracker(start, monkeypatch, trouble):
         one.script(trouble)
         silence_s = 0.01 if trouble is fake.silent else LIMIT_S
         requester = tracker._requester
-        requester.wait(commands.Status(), Deadline(LIMIT_S), attempt_s=LIMIT_S, silence_s=silence_s)
+        requester.wait(Status(), Deadline(LIMIT_S), attempt_s=LIMIT_S, silence_s=silence_s)
         assert two.next()[1]["peer"] == "a"
         wait_until(lambda: (open_at(one), open_at(two)) == (0, 1), "only one connection stays")
 
@@ -286,7 +287,7 @@ def test_requests_that_exceed_the_buffer_of_the_socket_arrive_whole(start):
         line.answer(request, {"ok": {"bytes": len(request.get("data", b""))}})
 
     with FakeTracker(always=measure) as one, client(one, config=config) as tracker:
-        tracker.call(commands.Status())
+        tracker.call(Status())
         (shared,) = tracker._requester._connections._open.values()
         shared._stream.sock.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 4096)
         sizes = [200_000 + more for more in range(6)]

@@ -14,7 +14,8 @@ from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.transport.dial import ConnectionLost
 from tracker_raft.client.transport.requester import Requester
 from tracker_raft.config import Address, ClientConfig
-from tracker_raft.protocol import commands, wire
+from tracker_raft.protocol import wire
+from tracker_raft.protocol.trackers import Status
 
 MAIN = ConnectionKey(Address("127.0.0.1", 1))
 
@@ -69,5 +70,5 @@ def test_after_a_missed_handshake_a_call_waits_for_the_late_connection(doubted, 
     connection.request = Mock(return_value={"ok": {}})
     monkeypatch.setattr(connections, "dial", dial)
     monkeypatch.setattr("tracker_raft.client.transport.interruption.sleep", sleep)
-    requester.call(commands.Status(), Deadline(10, lambda: now_s[0]))
+    requester.call(Status(), Deadline(10, lambda: now_s[0]))
     assert (dial.call_count, connection.request.call_count) == (1, 1)

@@ -10,8 +10,8 @@ import pytest
 from replica_driver import OPEN, WAIT_S, Node, cluster, leader_of, story, until
 
 from tracker_raft.errors import P2PError
-from tracker_raft.protocol.commands import Level
 from tracker_raft.protocol.entries import pack_entry, pack_operation
+from tracker_raft.protocol.operation import Level
 from tracker_raft.raft.engine import filters
 from tracker_raft.raft.engine.engine import REGULAR, Role
 from tracker_raft.raft.proposals.pending import Reply

@@ -13,7 +13,8 @@ from replica_driver import LIMITS
 
 from tracker_raft.client.transport.connection import HELLO
 from tracker_raft.config import MIB, PROTOCOL_VERSION
-from tracker_raft.protocol import commands, wire
+from tracker_raft.protocol import wire
+from tracker_raft.protocol.files import Publish
 from tracker_raft.server import time_slices
 from tracker_raft.server.buffers import Buffers
 from tracker_raft.server.connection import ClientConnection, ReplyCallback
@@ -279,7 +280,7 @@ def test_an_overloaded_tracker_refuses_writes_and_answers_the_rest() -> None:
     async def story(host: Host, clients: list[Client]) -> None:
         host.busy = True
         (client,) = clients
-        publish = commands.Publish("a", bytes(32), 1, 1, 1 << 16).to_wire()
+        publish = Publish("a", bytes(32), 1, 1, 1 << 16).to_wire()
         big = 2**40
         client.send(
             {"id": 3, **publish, "session": 1, "seq": 1, "low": 1},

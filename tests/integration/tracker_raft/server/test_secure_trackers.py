@@ -22,13 +22,13 @@ from waiting import succeeding, wait_until
 
 from peer import Peer, share
 from tracker_raft import Forbidden, NamespaceRole, NamespaceState, NotFound
-from tracker_raft.client import TrackerClient
-from tracker_raft.cluster import Cluster
+from tracker_raft.client.tracker_client import TrackerClient
+from tracker_raft.cluster.local import Cluster
 from tracker_raft.config import MIB, Address
 from tracker_raft.identity.credentials import DIRECTORY, Credentials, Trust
 from tracker_raft.identity.principal import AccessRole
 from tracker_raft.protocol import wire
-from tracker_raft.protocol.commands import OpenSession
+from tracker_raft.protocol.sessions import OpenSession
 from tracker_raft.raft.membership.identity import NodeHello
 
 pytestmark = pytest.mark.full

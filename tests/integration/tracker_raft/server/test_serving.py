@@ -17,9 +17,11 @@ import pytest
 from tracker_driver import WAIT_S, Client, Serving, serving
 
 from tracker_raft import errors
-from tracker_raft.machine import TrackerMachine
 from tracker_raft.machine.names.history import ChangeHistory
-from tracker_raft.protocol import commands, envelope, wire
+from tracker_raft.machine.tracker_machine import TrackerMachine
+from tracker_raft.protocol import envelope, wire
+from tracker_raft.protocol.operation import Operation
+from tracker_raft.protocol.operation_list import BY_NAME
 from tracker_raft.protocol.signatures import HASH_BYTES, SIGNER_BYTES, VALUE_BYTES, Signature
 from tracker_raft.raft.replica import Replica
 from tracker_raft.server import backups, time_slices
@@ -242,7 +244,7 @@ ODD: Final[dict[str, Any]] = {
 
 
 def fields_of(word: str) -> tuple[str, ...]:
-    own = tuple(spec.name for spec in dataclasses.fields(commands.BY_NAME[word]))
+    own = tuple(spec.name for spec in dataclasses.fields(BY_NAME[word]))
     return own + tuple(name for name in envelope.FIELDS if name not in own)
 
 
@@ -311,7 +313,7 @@ async def tell_all(tracker: Serving, message: dict[str, Any], client: Client) ->
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("word", sorted(commands.BY_NAME))
+@pytest.mark.parametrize("word", sorted(BY_NAME))
 def test_every_field_of_every_operation_is_checked(
     tmp_path: Path, word: str, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -371,7 +373,7 @@ def fail(*args: Any, **more: Any) -> NoReturn:
     raise Injected("\x1b[2J" * 1_000)
 
 
-@pytest.mark.parametrize("word", sorted(commands.BY_NAME))
+@pytest.mark.parametrize("word", sorted(BY_NAME))
 def test_a_handler_that_raises_is_refused_alone(
     tmp_path: Path, word: str, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -584,7 +586,7 @@ def test_a_read_beside_a_flood_waits_for_few_of_its_requests(
     served: list[str] = []
     query = TrackerMachine.query
 
-    def note(machine: TrackerMachine, operation: commands.Operation, *more: Any) -> Any:
+    def note(machine: TrackerMachine, operation: Operation, *more: Any) -> Any:
         served.append(getattr(operation, "prefix", ""))
         return query(machine, operation, *more)
 

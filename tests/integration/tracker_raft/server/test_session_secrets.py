@@ -13,7 +13,7 @@ from patient import patient_client
 from tracker_driver import WAIT_S, Client, Serving, serving
 
 from tracker_raft.client.transport import requester
-from tracker_raft.machine import TrackerMachine
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.server import owners
 
 SECRET = b"s" * 32

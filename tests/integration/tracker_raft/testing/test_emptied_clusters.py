@@ -10,7 +10,7 @@ from tracker_raft import BadRequest, Forbidden, LocalError, NotFound, TrackerCli
 from tracker_raft.cluster.identities import choose_trust
 from tracker_raft.identity.signer_trust import SignerTrust
 from tracker_raft.machine.snapshot.blocks import Reader
-from tracker_raft.protocol.commands import TakeSnapshot
+from tracker_raft.protocol.trackers import TakeSnapshot
 from tracker_raft.raft.snapshot import file
 from tracker_raft.support.system import port_range
 from tracker_raft.testing import placeholder

@@ -8,7 +8,7 @@ from advice import advised, typed
 from waiting import LIMIT_S, wait_until
 
 from tracker_raft import BadRequest, Cluster, Removed, TrackerClient, TrackerNode
-from tracker_raft.machine import TrackerMachine
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.testing import Chaos, ChaosCluster, kill, placeholder
 from tracker_raft.testing.nemeses import NEMESES
 

@@ -14,8 +14,9 @@ from tests.sim.fleet.turns import wait_until
 from tests.sim.fleet.versions import read
 from tracker_raft.errors import Conflict
 from tracker_raft.machine.names import backed_up
-from tracker_raft.protocol import commands
+from tracker_raft.protocol.backups import BeginBackup, NoteBackup
 from tracker_raft.protocol.reasons import RULES, Pressure, Reason, Rule
+from tracker_raft.protocol.retention import SetRetention
 from tracker_raft.versions import NEWEST
 
 
@@ -191,7 +192,7 @@ def test_an_old_retention_waits_for_the_next_version_or_setting(fleet):
         push(world, model(number))
     world.operator.set_retention(versions_kept=1, unseeded_after_s=8)
     world.trackers.upgrade()
-    world.operator.call(commands.SetRetention(1))  # as an older client repeats it
+    world.operator.call(SetRetention(1))  # as an older client repeats it
     world.operator.tag("m", "stable", 4)
     world.run(20)
     assert listed(world) == [1, 2, 3, 4]
@@ -231,10 +232,10 @@ def test_stores_keep_what_the_latest_backup_needs(fleet, monkeypatch, moves_max,
 def test_a_tag_that_moves_while_the_backup_is_written_keeps_its_version(fleet):
     world = fleet(None)
     push(world, model(0), tag="latest", keep=1)
-    index = world.operator.call(commands.BeginBackup()).index
+    index = world.operator.call(BeginBackup()).index
     push(world, model(1), tag="latest", keep=1)
     world.run(40)
-    world.operator.call(commands.NoteBackup(1, index))
+    world.operator.call(NoteBackup(1, index))
     world.run(40)
     assert stored(world) == [1, 2]
 

@@ -10,7 +10,9 @@ from tests.sim.fleet.losses.steps import attempt, killed, listed, model, push, s
 from tests.sim.fleet.losses.steps import fleet as fleet
 from tests.sim.fleet.losses.world import BROKEN
 from tracker_raft.errors import Conflict
-from tracker_raft.protocol import commands
+from tracker_raft.fleet.protocol.copies import ReportCopies
+from tracker_raft.fleet.protocol.staging import Stage
+from tracker_raft.protocol.backups import BeginBackup, NoteBackup
 
 pytestmark = pytest.mark.full
 
@@ -167,9 +169,9 @@ def test_an_agent_that_states_no_purpose_makes_room_for_the_push_that_it_lacks(f
     world = with_a_broken_release(fleet(3, placed=True))
     client, undone = world.operator, {world.versions["m", 3].content}
     revision = client.held_copies("h0").revision
-    client.call(commands.ReportCopies("h0", revision, (), (), 10**6, can_check=not is_old))
+    client.call(ReportCopies("h0", revision, (), (), 10**6, can_check=not is_old))
     assert client.release_copies("h0", undone) == undone
-    client.call(commands.Stage("m", bytes(32), 1, 10, 100, 524_288, copies=1))
+    client.call(Stage("m", bytes(32), 1, 10, 100, 524_288, copies=1))
     client.release_copies("h0", undone)
     assert listed(world) == left
 
@@ -216,7 +218,7 @@ def test_of_two_hosts_that_evict_a_duplicate_at_once_only_one_may(fleet):
     ]
 
 
-@pytest.mark.parametrize("backup", [commands.NoteBackup(1), commands.BeginBackup()])
+@pytest.mark.parametrize("backup", [NoteBackup(1), BeginBackup()])
 def test_a_backup_holds_nothing_of_a_younger_name_or_tag(fleet, backup):
     world = fleet(None)
     world.operator.call(backup)

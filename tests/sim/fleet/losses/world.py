@@ -21,8 +21,8 @@ from tests.sim.fleet.turns import wait_until
 from tests.sim.fleet.versions import Version, read
 from tests.sim.fleet.world import PUBLISHER, Fleet
 from tracker_raft.errors import P2PError
-from tracker_raft.machine import TrackerMachine
-from tracker_raft.protocol import commands
+from tracker_raft.machine.tracker_machine import TrackerMachine
+from tracker_raft.protocol.backups import NoteBackup
 from tracker_raft.versions import NEWEST
 
 LEASE_S = 30
@@ -193,7 +193,7 @@ class World(Fleet):
     def back_up(self):
         self.saved = [*self.trackers.machine.snapshot()], {**self.oracle.keep}, {**self.tags}
         self.saved += (self.oracle.before.listed, {**self.asked_hosts}, {*self.oracle.cached})
-        self.operator.call(commands.NoteBackup(1))
+        self.operator.call(NoteBackup(1))
         is_current = self.trackers.machine.version == NEWEST
         self.oracle.backed_up = {*self.tags.values()} if is_current else set()
 

@@ -21,9 +21,13 @@ from tracker_raft.fleet.client.results import Assignment, Rollout
 from tracker_raft.fleet.machine.copies.conditions import AWAY_MS
 from tracker_raft.fleet.machine.rollouts.releases import ReleaseRow
 from tracker_raft.fleet.machine.rollouts.rows import FAILED, HostRow
+from tracker_raft.fleet.protocol.copies import RegisterAgent, ReportCopies
+from tracker_raft.fleet.protocol.placements import AddPlacement
 from tracker_raft.machine.tracker_machine import RAISE_VERSION, TrackerMachine
-from tracker_raft.protocol import commands as ops
 from tracker_raft.protocol.entries import pack_entry, pack_operation
+from tracker_raft.protocol.files import Versions
+from tracker_raft.protocol.operation import Operation
+from tracker_raft.protocol.retention import Tag
 from tracker_raft.versions import NEWEST
 
 BARE: Final = "m"
@@ -46,7 +50,7 @@ def content(version: int) -> bytes:
     return sha256(b"%d" % version).digest()
 
 
-def write_of(operation: ops.Operation) -> Write:
+def write_of(operation: Operation) -> Write:
     return tuple(operation.to_wire().items())
 
 
@@ -78,7 +82,7 @@ class Trackers:
         self.target: int = self.rollout.file.version
         self.spared = frozenset(dict(machine.placements.rollouts.uses(BARE)))
         self.version = machine.version
-        self.kept = {one["version"] for one in machine.query(ops.Versions(BARE))["files"]}
+        self.kept = {one["version"] for one in machine.query(Versions(BARE))["files"]}
         self.releases: tuple[ReleaseRow, ...] = rows.get("releases", ())
         """The oldest comes first. There is none below cluster version 7."""
 
@@ -115,7 +119,7 @@ class Trackers:
             held = (content(version),) if mark else ()
             lost = tuple(one for who, one in self.rows.get("copies", ()) if who == peer)
             lost = tuple(one for one in lost if one not in held)
-            return self.after(write_of(ops.ReportCopies(peer, 1, held, lost, 10**9, mark)))[0]
+            return self.after(write_of(ReportCopies(peer, 1, held, lost, 10**9, mark)))[0]
 
         return self._once(("marked", peer, mark), compute)
 
@@ -166,8 +170,8 @@ class Trackers:
         return self._cluster.number(self.rows), self._cluster.number(mirrored)
 
 
-def register(peer: str) -> ops.RegisterAgent:
-    return ops.RegisterAgent(peer, f"host-{peer[0]}", lease_ms=LEASE_MS, run=1)
+def register(peer: str) -> RegisterAgent:
+    return RegisterAgent(peer, f"host-{peer[0]}", lease_ms=LEASE_MS, run=1)
 
 
 class Cluster:
@@ -186,8 +190,8 @@ class Cluster:
         sizes = {"size": 10, "manifest_bytes": 100, "piece_bytes": 524_288, "replace": True}
         for version in range(1, versions + 1):
             _apply(machine, {"op": "publish", "name": BARE, "content": content(version), **sizes})
-        _apply(machine, ops.Tag(BARE, "stable", 1).to_wire())
-        _apply(machine, ops.AddPlacement(NAME, at_once=at_once).to_wire())
+        _apply(machine, Tag(BARE, "stable", 1).to_wire())
+        _apply(machine, AddPlacement(NAME, at_once=at_once).to_wire())
         return self._state_of(machine)
 
     def applied(

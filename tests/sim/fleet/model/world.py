@@ -19,10 +19,10 @@ from tests.sim.fleet.model.trackers import BARE, HOUR_MS, NAME, Trackers, write_
 from tracker_raft.errors import Conflict
 from tracker_raft.fleet.client.rollout_wait import Wait
 from tracker_raft.fleet.client.undo import check_meant
-from tracker_raft.fleet.protocol.copies import ready_mark
+from tracker_raft.fleet.protocol.copies import Drain, ready_mark
+from tracker_raft.fleet.protocol.turns import RetryRollout
 from tracker_raft.machine.tracker_machine import RAISE_VERSION
-from tracker_raft.protocol import commands as ops
-from tracker_raft.protocol.retention import SetOwnRetention
+from tracker_raft.protocol.retention import SetOwnRetention, Tag
 from tracker_raft.versions import NEWEST
 
 _mark_of: Final = cache(lambda record: ready_mark(NAME, record))
@@ -305,7 +305,7 @@ def _faults(world: World, at: int, host: Host) -> Iterator[Event]:
         gone = trackers.without_lease(peer) if host.process is Process.UP else trackers
         yield fault("replacements", "is set up again", new, gone.registered(new.peer))
     if budget.drains and host.process is Process.LOST:
-        drained, reply = trackers.after(write_of(ops.Drain(f"host-{peer[0]}")))
+        drained, reply = trackers.after(write_of(Drain(f"host-{peer[0]}")))
         if "ok" in reply:
             yield fault("drains", "is drained", host._replace(process=Process.DRAINED), drained)
 
@@ -326,7 +326,7 @@ def _of_time(world: World) -> Iterator[Event]:
 
 
 def released(world: World, version: int) -> World:
-    trackers, _ = world.trackers.after(write_of(ops.Tag(BARE, "stable", version)))
+    trackers, _ = world.trackers.after(write_of(Tag(BARE, "stable", version)))
     return world._replace(trackers=trackers)
 
 
@@ -378,7 +378,7 @@ def _is_own_failure(trackers: Trackers, version: int) -> bool:
 
 def _undone(world: World, version: int, to: int, gives_up: int = 0) -> World | None:
     """Return the state after the client's move of the tag; None: the trackers refuse it."""
-    back = ops.Tag(BARE, "stable", to, version, gives_up=gives_up)
+    back = Tag(BARE, "stable", to, version, gives_up=gives_up)
     trackers, reply = world.trackers.after(write_of(back))
     truth = world.truth._replace(undone=world.truth.undone | {version})
     return world._replace(trackers=trackers, truth=truth) if "ok" in reply else None
@@ -394,7 +394,7 @@ def _of_operator(world: World) -> Iterator[Event]:
         after = _undone(world, trackers.target, to).spending("undos")
         yield Event("an operator", "undoes", after, (trackers.target, to, None), True)
     if budget.retries and trackers.rollout.halted:
-        retried, _ = trackers.after(write_of(ops.RetryRollout(NAME)))
+        retried, _ = trackers.after(write_of(RetryRollout(NAME)))
         after = world._replace(trackers=retried).spending("retries")
         yield Event("an operator", "retries", after, None, True)
     if budget.upgrades:

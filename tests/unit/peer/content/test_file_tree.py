@@ -6,7 +6,7 @@ import pytest
 
 from peer.content.manifest import FileEntry, Kind, Manifest, Symlink, content_id
 from peer.content.tree import FileTree, is_one_file
-from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.records import FileRecord
 
 PIECE = 16 * 1024
 

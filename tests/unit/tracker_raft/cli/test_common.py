@@ -19,7 +19,7 @@ from tracker_raft.cli.selection import (
     remember_cluster,
     trackers_option,
 )
-from tracker_raft.client import TrackerClient
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.cluster.state import Layout, NodePlace
 from tracker_raft.config import Address
 from tracker_raft.errors import Busy, Conflict, Forbidden, NotFound, NoTracker

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tracker_raft.machine import TrackerMachine
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.raft.log.directory import Directory
 from tracker_raft.raft.startup.bootstrap import bootstrap
 from tracker_raft.raft.startup.data_directory import known_cluster

@@ -22,7 +22,10 @@ from tracker_raft.client.trust import joining
 from tracker_raft.config import Address, ClientConfig
 from tracker_raft.errors import BadRequest, OutcomeUnknown, P2PError
 from tracker_raft.fleet.client.calls import placements
-from tracker_raft.protocol.commands import INTEGER_MAX, AwaitAssignments, NewFile, WatchChanges
+from tracker_raft.fleet.protocol.placements import AwaitAssignments
+from tracker_raft.protocol.batches import NewFile
+from tracker_raft.protocol.files import WatchChanges
+from tracker_raft.support.checks import INTEGER_MAX
 
 Body = dict[str, Any]
 HERE = Address("127.0.0.1", 7001)

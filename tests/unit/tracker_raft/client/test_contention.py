@@ -20,7 +20,7 @@ from tracker_raft.errors import (
     from_wire,
 )
 from tracker_raft.fleet.client.calls.steering import _unless_changed
-from tracker_raft.protocol.commands import Lookup
+from tracker_raft.protocol.files import Lookup
 
 
 class World:

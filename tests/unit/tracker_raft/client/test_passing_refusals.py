@@ -16,7 +16,7 @@ from tracker_raft.errors import (
     ShuttingDown,
     Unavailable,
 )
-from tracker_raft.protocol.commands import Status
+from tracker_raft.protocol.trackers import Status
 
 NOT_TRANSFERRED = Unavailable("leadership was not transferred to another tracker")
 NO_MAJORITY = Unavailable("there would be no majority; nothing was done")

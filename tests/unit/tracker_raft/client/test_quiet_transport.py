@@ -15,7 +15,10 @@ from tracker_raft.client.transport.requester import Requester
 from tracker_raft.client.transport.timeouts import TimeoutPolicy
 from tracker_raft.config import Address, ClientConfig
 from tracker_raft.errors import Busy, NoLeader, NoTracker
-from tracker_raft.protocol import commands
+from tracker_raft.protocol.files import Lookup
+from tracker_raft.protocol.operation_list import BY_NAME
+from tracker_raft.protocol.swarm import Leave, Peers, Renew
+from tracker_raft.protocol.trackers import Status
 
 TRACKERS = [Address("127.0.0.1", port) for port in (1, 2, 3)]
 
@@ -41,8 +44,8 @@ def test_the_ping_of_another_request_does_not_shorten_the_wait():
 
 
 def test_an_agent_s_own_operations_are_background_calls_wherever_it_makes_them():
-    assert Call(commands.BY_NAME["held_copies"]("a"), Deadline(5)).is_background
-    assert not Call(commands.Lookup("a"), Deadline(5)).is_background
+    assert Call(BY_NAME["held_copies"]("a"), Deadline(5)).is_background
+    assert not Call(Lookup("a"), Deadline(5)).is_background
 
 
 def test_the_pause_grows_with_the_outage_and_ends_with_it():
@@ -83,7 +86,7 @@ def test_in_an_outage_loops_dial_rarely_and_a_user_dials_at_once(monkeypatch):
 
     def call(seconds):
         with pytest.raises(NoTracker, match="refused the connection"):
-            requester.call(commands.Status(), Deadline(seconds, lambda: now_s))
+            requester.call(Status(), Deadline(seconds, lambda: now_s))
 
     monkeypatch.setattr(interruption, "sleep", sleep)
     monkeypatch.setattr(connections, "dial", refuse)
@@ -107,7 +110,7 @@ def test_a_heartbeat_is_patient_but_keeps_time_for_another_tracker(
     policy = TimeoutPolicy(ClientConfig())
     if was_served:
         policy.note_served()
-    call = Call(commands.Renew("a"), Deadline(5, lambda: 0.0), is_background=is_background)
+    call = Call(Renew("a"), Deadline(5, lambda: 0.0), is_background=is_background)
     timeouts = policy.timeouts(call, TRACKERS[0], 0.0, is_only=False)
     assert (timeouts.silence_s, timeouts.handshake_s) == pytest.approx((silence_s, handshake_s))
     assert 2 * timeouts.silence_s < timeouts.reply_s <= 2.5
@@ -121,7 +124,7 @@ def test_an_agent_stays_patient_with_a_tracker_that_is_behind():
         timeouts = policy.timeouts(call, address, now_s, is_only=False)
         return timeouts.attempt_s, call.deadline.left_s()
 
-    report, lookup = commands.BY_NAME["held_copies"]("a"), commands.Lookup("a")
+    report, lookup = BY_NAME["held_copies"]("a"), Lookup("a")
     policy.note_unanswered(Call(lookup, Deadline(5)), slow, 0.0)
     assert times(report) == (1.5, 5), "a user's call teaches nothing"
     found = []
@@ -151,15 +154,15 @@ def test_only_an_agent_is_patient_when_it_asks_for_peers():
             Call(operation, Deadline(5)), TRACKERS[0], 0, is_only=False
         ).silence_s
 
-    peers = commands.Peers(bytes(32))
+    peers = Peers(bytes(32))
     assert silence_s(peers) == 0.08
-    silence_s(commands.BY_NAME["held_copies"]("a"))
+    silence_s(BY_NAME["held_copies"]("a"))
     assert silence_s(peers) > 0.9
-    assert silence_s(commands.Lookup("a")) == 0.08
+    assert silence_s(Lookup("a")) == 0.08
 
 
 def test_only_a_background_write_waits_for_a_busy_tracker():
-    policy, leave = TimeoutPolicy(ClientConfig()), commands.Leave("p")
+    policy, leave = TimeoutPolicy(ClientConfig()), Leave("p")
 
     def rest_s(error, **how):
         call = Call(leave, Deadline(5), session=object(), **how)

@@ -10,7 +10,8 @@ from tracker_raft.client.decoding import NOT_SENT, read_key, read_reply, sent_as
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest, OutcomeUnknown
-from tracker_raft.protocol.commands import AccessRole, Lookup, Remove
+from tracker_raft.protocol.files import Lookup, Remove
+from tracker_raft.protocol.roles import AccessRole
 from tracker_raft.support.structs import dataclass
 
 

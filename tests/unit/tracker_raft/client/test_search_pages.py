@@ -7,7 +7,7 @@ import pytest
 from machine_client import MachineClient
 
 from tracker_raft.errors import BadRequest
-from tracker_raft.protocol.commands import NewFile
+from tracker_raft.protocol.batches import NewFile
 from tracker_raft.testing import placeholder
 
 NAMES = [f"team/{n:03}-{'Report' if n % 50 < 2 else 'note'}" for n in range(120)]

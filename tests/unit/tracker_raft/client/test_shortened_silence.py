@@ -6,7 +6,7 @@ from tracker_raft.client.transport.call import Call
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.transport.timeouts import TimeoutPolicy
 from tracker_raft.config import Address, ClientConfig
-from tracker_raft.protocol.commands import Ping
+from tracker_raft.protocol.trackers import Ping
 
 
 def call(**fields):

@@ -9,7 +9,7 @@ import pytest
 
 from tracker_raft.client.trust.decision import ANYBODY, Known, judge, signed_later
 from tracker_raft.errors import BadRequest, NotTrusted
-from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.records import FileRecord
 
 ANN, BOB, EVE = "a1" * 32, "b2" * 32, "e3" * 32
 NAMES = {ANN: "ann", BOB: "bob", EVE: "eve"}

@@ -7,7 +7,7 @@ from tracker_raft.identity.credentials import Credentials
 from tracker_raft.identity.issuer import Issuer
 from tracker_raft.identity.known_founding import KeptFounding, KnownFounding, kept_by
 from tracker_raft.identity.principal import AccessRole
-from tracker_raft.machine import TrackerMachine
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.protocol.entries import pack_entry, pack_operation
 from tracker_raft.protocol.founding import Founding
 from tracker_raft.versions import NEWEST, RAISE_VERSION

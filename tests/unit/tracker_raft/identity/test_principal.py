@@ -6,7 +6,7 @@ from tracker_raft.errors import BadRequest, Forbidden
 from tracker_raft.identity import rights
 from tracker_raft.identity.join_line import JoinLine
 from tracker_raft.identity.principal import AccessRole, Principal
-from tracker_raft.protocol import commands
+from tracker_raft.protocol.operation_list import BY_NAME
 
 KEY = "ab" * 32
 LINE = JoinLine.parse(f"p2p+join://10.0.0.1:7000,[::1]:7000/{'A' * 43}/{'B' * 27}")
@@ -14,7 +14,7 @@ LINE = JoinLine.parse(f"p2p+join://10.0.0.1:7000,[::1]:7000/{'A' * 43}/{'B' * 27
 
 def test_every_operation_has_a_least_role() -> None:
     """Broken: an operation without a row would be refused to everybody."""
-    assert rights.LEAST_ROLE.keys() == commands.BY_NAME.keys()
+    assert rights.LEAST_ROLE.keys() == BY_NAME.keys()
 
 
 @pytest.mark.parametrize(
@@ -43,8 +43,8 @@ def test_a_role_may_do_no_more_than_its_rows(
 
 def test_without_a_certificate_one_may_only_join() -> None:
     """Broken: strangers can read names, or nobody can join."""
-    assert commands.BY_NAME.keys() > rights.ANONYMOUS
-    for operation in commands.BY_NAME:
+    assert BY_NAME.keys() > rights.ANONYMOUS
+    for operation in BY_NAME:
         if operation in rights.ANONYMOUS:
             rights.check(None, operation)
         else:

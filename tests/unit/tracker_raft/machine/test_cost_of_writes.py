@@ -14,12 +14,17 @@ from fleet.placement_driver import BOSS, LEASE_MS, place, report, unplace
 from machine_driver import content, join, publish, publish_many
 
 import tracker_raft
-from tracker_raft.machine import TrackerMachine
+from tracker_raft.fleet.protocol.copies import RegisterAgent
+from tracker_raft.fleet.protocol.staging import Stage
 from tracker_raft.machine.names.record import Version
 from tracker_raft.machine.tables import LETS_FLEET_REST
-from tracker_raft.protocol import commands as ops
+from tracker_raft.machine.tracker_machine import TrackerMachine
+from tracker_raft.origins.protocol.operations import BindOrigin
 from tracker_raft.protocol import wire
 from tracker_raft.protocol.entries import pack_entry
+from tracker_raft.protocol.files import Lookup, Remove
+from tracker_raft.protocol.retention import SetRetention, Tag, Untag
+from tracker_raft.protocol.sessions import CloseSession
 from tracker_raft.versions import NEWEST
 
 PACKAGE = Path(tracker_raft.__file__).parent
@@ -62,18 +67,18 @@ def write_everything(driver: Audited) -> None:
     driver.become(BOSS)
     for names in ("a", "bc"):
         assert all("ok" in one for one in driver.entry(*map(driver.row, names)).replies)
-    driver.ok(ops.SetRetention(2, 1_000, 2_000).to_wire())
+    driver.ok(SetRetention(2, 1_000, 2_000).to_wire())
     for label in "123":
         driver.ok(publish("a", label, replace=True))
     for version in (4, 3):
-        driver.ok(ops.Tag("a", "stable", version).to_wire())
-    driver.ok(ops.Untag("a", "stable").to_wire())
+        driver.ok(Tag("a", "stable", version).to_wire())
+    driver.ok(Untag("a", "stable").to_wire())
     driver.ok(publish_many(*((name, content(name), 1, 9, 16384, "", "", False) for name in "de")))
     driver.ok(join("p", "3", complete=True))
     driver.ok({"op": "renew", "peers": ["p"]})
     for name in ("a@v3", "b"):
         driver.ok({"op": "remove", "name": name})
-    machine.query(ops.Lookup("a"))
+    machine.query(Lookup("a"))
     for _ in range(5):  # the lease ends, and the sweep removes the names
         wait(driver, 1_000)
         machine.is_due(machine.time_ms + 20)
@@ -81,7 +86,7 @@ def write_everything(driver: Audited) -> None:
     assert machine.agents == 0
     assert not [*machine.leases_ending(0, DAY_MS)]
     machine.work_of("report_copies", 100)
-    driver.ok(ops.CloseSession(driver.session).to_wire())
+    driver.ok(CloseSession(driver.session).to_wire())
 
 
 def nothing(driver: Audited) -> None:
@@ -99,20 +104,20 @@ def a_placement_that_expires(driver: Audited) -> None:
 
 
 def an_agent(driver: Audited) -> None:
-    driver.ok(ops.RegisterAgent("agent", "host", lease_ms=LEASE_MS).to_wire())
+    driver.ok(RegisterAgent("agent", "host", lease_ms=LEASE_MS).to_wire())
     for _ in range(2):
         wait(driver, 30 * DAY_MS)
 
 
 def a_push(driver: Audited) -> None:
-    driver.ok(ops.RegisterAgent("agent", "host", lease_ms=LEASE_MS).to_wire())
-    driver.ok(ops.Stage("pushed", content("new"), 1, 10, 100, 524_288, copies=1).to_wire())
+    driver.ok(RegisterAgent("agent", "host", lease_ms=LEASE_MS).to_wire())
+    driver.ok(Stage("pushed", content("new"), 1, 10, 100, 524_288, copies=1).to_wire())
     for _ in range(3):
         wait(driver, 30 * DAY_MS)
 
 
 def an_origin(driver: Audited) -> None:
-    driver.ok(ops.BindOrigin("bound", "https://example.org/file").to_wire())
+    driver.ok(BindOrigin("bound", "https://example.org/file").to_wire())
     driver.ok(publish("bound", "file"))
 
 
@@ -169,8 +174,8 @@ def test_a_write_makes_no_record_of_a_version_for_its_reply() -> None:
     driver = cluster()
     with patch.object(Version, "record", side_effect=AssertionError):
         driver.ok(publish("model", "other weights", replace=True))
-        driver.ok(ops.Tag("model", "stable", 1).to_wire())
-        driver.ok(ops.Remove("model").to_wire())
+        driver.ok(Tag("model", "stable", 1).to_wire())
+        driver.ok(Remove("model").to_wire())
 
 
 def test_only_reviewed_operations_let_the_fleet_rest():

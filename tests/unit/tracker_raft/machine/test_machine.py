@@ -10,25 +10,19 @@ from machine_driver import Driver, content, join, publish
 
 from tracker_raft.config import MachineLimits
 from tracker_raft.errors import BadRequest, NotFound
-from tracker_raft.machine import LOG_OPERATIONS, Applied, TrackerMachine
+from tracker_raft.machine.applied import Applied
+from tracker_raft.machine.operations import LOG_OPERATIONS
 from tracker_raft.machine.snapshot.digest import Digest
-from tracker_raft.protocol.commands import (
-    RENEW_MANY,
-    WRITES,
-    AdvanceRollover,
-    BeginRollover,
-    List,
-    Lookup,
-    NoteAction,
-    Peers,
-    Publish,
-    RenewKey,
-    SetIdentity,
-    Status,
-    UseToken,
-    check_text,
-)
+from tracker_raft.machine.tracker_machine import TrackerMachine
+from tracker_raft.protocol.access import RenewKey, SetIdentity, UseToken
+from tracker_raft.protocol.audit import NoteAction
 from tracker_raft.protocol.entries import pack_entry, pack_operation
+from tracker_raft.protocol.files import List, Lookup, Publish
+from tracker_raft.protocol.operation_list import RENEW_MANY, WRITES
+from tracker_raft.protocol.rollover import AdvanceRollover, BeginRollover
+from tracker_raft.protocol.swarm import Peers
+from tracker_raft.protocol.trackers import Status
+from tracker_raft.support.checks import check_text
 from tracker_raft.versions import RAISE_VERSION
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from machine_driver import Driver
 
-from tracker_raft.machine import TrackerMachine
+from tracker_raft.machine.tracker_machine import TrackerMachine
 
 
 def at_newest() -> Driver:

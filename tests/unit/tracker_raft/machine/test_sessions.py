@@ -9,7 +9,7 @@ from machine_driver import Driver, content, publish
 
 from tracker_raft.config import MachineLimits
 from tracker_raft.errors import NotFound
-from tracker_raft.protocol.commands import Lookup
+from tracker_raft.protocol.files import Lookup
 
 LIMITS = MachineLimits(session_ttl_ms=1000, session_window_max=4, sessions_max=3)
 

@@ -5,9 +5,11 @@ from fleet.placement_driver import assigned, place, report, unplace
 from machine_driver import Driver, publish
 
 from tracker_raft.errors import NotFound, Unsupported
-from tracker_raft.machine import TrackerMachine
+from tracker_raft.fleet.protocol.placements import AddPlacement, ReadPlacements
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.protocol import wire
-from tracker_raft.protocol.commands import AddPlacement, Lookup, ReadPlacements, Tag, Versions
+from tracker_raft.protocol.files import Lookup, Versions
+from tracker_raft.protocol.retention import Tag
 from tracker_raft.protocol.wide_tags import (
     check_tags_allowed,
     for_older_client,

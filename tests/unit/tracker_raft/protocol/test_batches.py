@@ -9,11 +9,12 @@ from machine_driver import Driver, content, publish, publish_many
 
 from tracker_raft.config import MachineLimits
 from tracker_raft.errors import BadRequest, TooLarge
-from tracker_raft.machine import TrackerMachine
 from tracker_raft.machine.names import history
 from tracker_raft.machine.names.history import unpack
+from tracker_raft.machine.tracker_machine import TrackerMachine
+from tracker_raft.protocol.batches import BATCH_FILES_MAX, NewFile, PublishMany
 from tracker_raft.protocol.changes import Change
-from tracker_raft.protocol.commands import BATCH_FILES_MAX, Lookup, NewFile, PublishMany
+from tracker_raft.protocol.files import Lookup
 
 Body = dict[str, Any]
 

@@ -10,102 +10,127 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from tracker_raft.errors import BY_CODE, BadRequest, P2PError, UnknownOperation, from_wire
-from tracker_raft.protocol import commands, fields, wire
-from tracker_raft.protocol.commands import (
-    AddNode,
+from tracker_raft.fleet.protocol.agents import AgentReport, ReadAgents, ReportAgent
+from tracker_raft.fleet.protocol.copies import (
+    Drain,
+    KeepVersion,
+    ReadCopies,
+    ReadHeldCopies,
+    ReadInherited,
+    ReadMissingCopies,
+    ReadNeededCopies,
+    ReadRanks,
+    ReadReasons,
+    RegisterAgent,
+    ReleaseCopies,
+    ReportCopies,
+    ReportFailures,
+)
+from tracker_raft.fleet.protocol.jobs import BeginJob, ReadLineage, Withdraw
+from tracker_raft.fleet.protocol.placements import (
     AddPlacement,
-    AddToken,
-    AgentReport,
-    AnswerRequest,
-    Audit,
     AwaitAssignments,
-    BeginBackup,
+    EndPlacement,
+    ReadPlacements,
+    ReadRollout,
+)
+from tracker_raft.fleet.protocol.releases import ReadProof, ReadReleases
+from tracker_raft.fleet.protocol.rollouts import Preheat, ReportRunning, ReportSwitch, SkipHost
+from tracker_raft.fleet.protocol.staging import CheckPush, CommitStage, EndStage, RenewStage, Stage
+from tracker_raft.fleet.protocol.turns import ReadSwitches, ReportTurn, RetryRollout
+from tracker_raft.origins.protocol.mirror_use import ReportMirror
+from tracker_raft.origins.protocol.operations import (
     BindHash,
     BindOrigin,
     BindStream,
     ClaimPart,
-    CloseNamespace,
-    CloseSession,
-    Complete,
-    CreateNamespace,
     DescribeOrigin,
-    DissolveNamespace,
-    EndPlacement,
+    KeepListing,
+    Origins,
+    ReadListing,
+    ReadOrigin,
+    ReleasePart,
+    ReportPart,
+    UnbindOrigin,
+)
+from tracker_raft.protocol import fields, wire
+from tracker_raft.protocol.access import (
+    AddToken,
     Enroll,
-    FileRecord,
+    Keys,
+    ObtainIdentity,
+    ReadAuthority,
+    RemoveToken,
+    RenewCertificate,
+    Revoke,
+    SetIdentity,
+    Tokens,
+)
+from tracker_raft.protocol.audit import Audit
+from tracker_raft.protocol.backups import BeginBackup, NoteBackup
+from tracker_raft.protocol.batches import NewFile, NextVersions, PublishMany
+from tracker_raft.protocol.fields import check_name, parse_content_hex, split_version
+from tracker_raft.protocol.files import (
+    List,
+    Lookup,
+    Publish,
+    PublishIf,
+    Remove,
+    RemoveIf,
+    Versions,
+    WatchChanges,
+    plain_names,
+)
+from tracker_raft.protocol.namespaces import (
+    CloseNamespace,
+    CreateNamespace,
+    DissolveNamespace,
     GiveNamespace,
     Grant,
+    LeaveNamespace,
+    NamespaceMembers,
+    Namespaces,
+)
+from tracker_raft.protocol.operation import Operation
+from tracker_raft.protocol.operation_list import BY_NAME, READS, WRITES, parse
+from tracker_raft.protocol.publishers import ReadPublishers, SignPublishers
+from tracker_raft.protocol.quotas import ReadQuota, SetQuota
+from tracker_raft.protocol.records import FileRecord, PeerRecord
+from tracker_raft.protocol.retention import (
+    ReadDropped,
+    Retention,
+    RetentionOf,
+    SetOwnRetention,
+    SetRetention,
+    Tag,
+    Untag,
+)
+from tracker_raft.protocol.role_requests import AnswerRequest, RequestRole, RoleRequests
+from tracker_raft.protocol.rollover import RotateAuthorities
+from tracker_raft.protocol.sessions import CloseSession, OpenSession
+from tracker_raft.protocol.signatures import SIGNER_BYTES, Signature
+from tracker_raft.protocol.swarm import (
+    Complete,
     Invitations,
     Invite,
     Join,
     JoinMany,
-    Keys,
     Leave,
-    LeaveNamespace,
-    List,
-    Lookup,
-    NamespaceMembers,
-    Namespaces,
-    NewFile,
-    NextVersions,
-    NoteBackup,
-    ObtainIdentity,
-    OpenSession,
-    Operation,
-    Origins,
-    PeerRecord,
     Peers,
-    Ping,
-    Publish,
-    PublishIf,
-    PublishMany,
-    QueueWrite,
-    ReadAgents,
-    ReadAuthority,
-    ReadDropped,
-    ReadInherited,
-    ReadLog,
-    ReadOrigin,
-    ReadPlacements,
-    ReadPublishers,
-    ReadQuota,
-    ReadReasons,
-    ReadRollout,
-    ReadStats,
-    ReleasePart,
-    Remove,
-    RemoveIf,
-    RemoveNode,
-    RemoveToken,
     Renew,
-    RenewCertificate,
-    ReportAgent,
-    ReportMirror,
-    ReportPart,
-    RequestRole,
-    Retention,
-    RetentionOf,
-    Revoke,
-    RoleRequests,
-    RotateAuthorities,
-    SetIdentity,
-    SetOwnRetention,
-    SetQuota,
-    SetRetention,
-    SignPublishers,
+)
+from tracker_raft.protocol.trackers import (
+    AddNode,
+    Ping,
+    ReadLog,
+    ReadStats,
+    RemoveNode,
     SnapshotPart,
     Status,
-    Tag,
     TakeSnapshot,
-    Tokens,
     TransferLeadership,
-    UnbindOrigin,
-    Untag,
-    Versions,
-    WatchChanges,
 )
-from tracker_raft.protocol.files import plain_names
-from tracker_raft.protocol.signatures import SIGNER_BYTES, Signature
+from tracker_raft.protocol.write_queue import QueueJob, QueueWrite
 
 CONTENT = bytes(range(32))
 SIGNED = Signature(1, bytes(16), CONTENT, 3, bytes(64)).packed()
@@ -210,8 +235,8 @@ EXAMPLES: list[Operation] = [
     UnbindOrigin("models/a"),
     BindHash(CONTENT, 1),
     BindStream(CONTENT, 1),
-    commands.KeepListing("models/a", CONTENT),
-    commands.ReadListing("models/a"),
+    KeepListing("models/a", CONTENT),
+    ReadListing("models/a"),
     ClaimPart("models/a", "p1"),
     ClaimPart("models/a", "p1", CONTENT, 7),
     DescribeOrigin("models/a", "p1", 1, CONTENT, 100, 10, 4, 2, in_order=True),
@@ -248,35 +273,35 @@ EXAMPLES: list[Operation] = [
     ReportAgent("p1", "worker-1"),
     ReportAgent("p1", "worker-1", reports=(AgentReport(CONTENT),)),
     ReportAgent("p1", "worker-1", "gpu=h200", 5, 9, 2_000, (AgentReport(CONTENT, "failed"),)),
-    commands.RegisterAgent("p1", "worker-1", run=7),
-    commands.ReportCopies("p1", 5, (CONTENT,), (), 9, bytes(8)),
-    commands.ReportFailures("p1", ((CONTENT, "no room"),)),
-    commands.ReportTurn("p1", 7, "models/a@stable", 2, CONTENT, "failed", "no such layer", 1, 4),
-    commands.RetryRollout("models/a@stable"),
-    commands.ReportSwitch("p1", 7, "models/a", 2, CONTENT, "done", "", 1, 4, 1, True, True),
-    commands.ReportRunning("p1", 7, "models/a@stable", 2, True, 4),
-    commands.SkipHost("models/a@stable", "worker-1"),
-    commands.Preheat("models/a@v2", "gpu=h200", 2, 5_000),
-    commands.ReadSwitches("models/a", 5),
-    commands.ReadReleases("models/a", "models/", "models/a@rc", 5),
-    commands.ReleaseCopies("p1", (CONTENT,)),
-    commands.CheckPush("models/a", CONTENT, 5, ("stable",), 3, "zone=a", True, True, 9),
-    commands.Stage("models/a", CONTENT, 7, 5, tags=("stable",), apart="p1", lease_ms=2_000),
-    commands.RenewStage("models/a", CONTENT, 7),
-    commands.BeginJob("models/a", CONTENT, (("stable", CONTENT), ("", b"")), True),
-    commands.Withdraw("models/a", 2, CONTENT, 1, "stable", 1),
-    commands.ReadLineage("models/a", 2),
-    commands.ReadProof("models/a@stable"),
-    commands.QueueJob("models/a", 7, True),
-    commands.CommitStage("models/a", CONTENT, 7, ("stable", "beta")),
-    commands.EndStage("models/a", CONTENT, 7, finished=True),
-    commands.ReadHeldCopies("p1", CONTENT),
-    commands.ReadRanks("p1", (CONTENT,), CONTENT),
-    commands.ReadNeededCopies("p1", CONTENT),
-    commands.KeepVersion("models/a@v1", 3, "zone=a", "p1", or_fewer=True),
-    commands.ReadCopies("models/a@stable"),
-    commands.ReadMissingCopies("models/", "models/a@v1", 7),
-    commands.Drain("worker-1", undo=True),
+    RegisterAgent("p1", "worker-1", run=7),
+    ReportCopies("p1", 5, (CONTENT,), (), 9, bytes(8)),
+    ReportFailures("p1", ((CONTENT, "no room"),)),
+    ReportTurn("p1", 7, "models/a@stable", 2, CONTENT, "failed", "no such layer", 1, 4),
+    RetryRollout("models/a@stable"),
+    ReportSwitch("p1", 7, "models/a", 2, CONTENT, "done", "", 1, 4, 1, True, True),
+    ReportRunning("p1", 7, "models/a@stable", 2, True, 4),
+    SkipHost("models/a@stable", "worker-1"),
+    Preheat("models/a@v2", "gpu=h200", 2, 5_000),
+    ReadSwitches("models/a", 5),
+    ReadReleases("models/a", "models/", "models/a@rc", 5),
+    ReleaseCopies("p1", (CONTENT,)),
+    CheckPush("models/a", CONTENT, 5, ("stable",), 3, "zone=a", True, True, 9),
+    Stage("models/a", CONTENT, 7, 5, tags=("stable",), apart="p1", lease_ms=2_000),
+    RenewStage("models/a", CONTENT, 7),
+    BeginJob("models/a", CONTENT, (("stable", CONTENT), ("", b"")), True),
+    Withdraw("models/a", 2, CONTENT, 1, "stable", 1),
+    ReadLineage("models/a", 2),
+    ReadProof("models/a@stable"),
+    QueueJob("models/a", 7, True),
+    CommitStage("models/a", CONTENT, 7, ("stable", "beta")),
+    EndStage("models/a", CONTENT, 7, finished=True),
+    ReadHeldCopies("p1", CONTENT),
+    ReadRanks("p1", (CONTENT,), CONTENT),
+    ReadNeededCopies("p1", CONTENT),
+    KeepVersion("models/a@v1", 3, "zone=a", "p1", or_fewer=True),
+    ReadCopies("models/a@stable"),
+    ReadMissingCopies("models/", "models/a@v1", 7),
+    Drain("worker-1", undo=True),
     ReadAgents(),
     ReadAgents("p1", 7),
     AwaitAssignments("p1"),
@@ -300,19 +325,19 @@ def test_an_operation_survives_the_wire(operation: Operation) -> None:
     """Broken: a tracker runs something else than its client asked for."""
     frame = wire.encode({"id": 1, **operation.to_wire()}, 1024 * 1024)
     (message,) = wire.FrameDecoder(1024 * 1024).feed(frame)
-    assert commands.parse(message) == operation
+    assert parse(message) == operation
 
 
 def test_every_operation_has_an_example_and_its_class() -> None:
     """Broken: a new operation is not tested, or two operations share a word."""
-    assert {type(example) for example in EXAMPLES} == set(commands.BY_NAME.values())
-    assert all(cls.op == word for word, cls in commands.BY_NAME.items())
+    assert {type(example) for example in EXAMPLES} == set(BY_NAME.values())
+    assert all(cls.op == word for word, cls in BY_NAME.items())
 
 
 def test_defaults_are_left_out_and_unknown_keys_ignored() -> None:
     """Broken: an older tracker refuses a newer client's request for what it does not use."""
     assert List().to_wire() == {"op": "list"}
-    assert commands.parse({"op": "list", "colour": "red", "id": 4, "level": "local"}) == List()
+    assert parse({"op": "list", "colour": "red", "id": 4, "level": "local"}) == List()
 
 
 @pytest.mark.parametrize(
@@ -327,25 +352,25 @@ def test_defaults_are_left_out_and_unknown_keys_ignored() -> None:
 def test_an_unknown_operation_is_refused_as_such(message: wire.Message, text: str) -> None:
     """Broken: a client cannot tell an old tracker from a mistake of its own."""
     with pytest.raises(UnknownOperation, match=text):
-        commands.parse(message)
+        parse(message)
 
 
-@pytest.mark.parametrize("word", sorted(commands.BY_NAME))
+@pytest.mark.parametrize("word", sorted(BY_NAME))
 def test_a_missing_field_is_named(word: str) -> None:
     """Broken: a request without a field is run with a guess, or refused without a reason."""
     required = [
         spec.name
-        for spec in dataclasses.fields(commands.BY_NAME[word])
+        for spec in dataclasses.fields(BY_NAME[word])
         if spec.default is dataclasses.MISSING
     ]
     if required:
         with pytest.raises(BadRequest, match=f"{word} lacks '{required[0]}'"):
-            commands.parse({"op": word})
+            parse({"op": word})
     elif word == "lookup":
         with pytest.raises(BadRequest, match="either a name or a content id"):
-            commands.parse({"op": word})
+            parse({"op": word})
     else:
-        assert commands.parse({"op": word}).op == word
+        assert parse({"op": word}).op == word
 
 
 @pytest.mark.parametrize(
@@ -354,7 +379,7 @@ def test_a_missing_field_is_named(word: str) -> None:
 )
 def test_a_name_may_be_anything_a_file_is_called(name: str) -> None:
     """Broken: real file names with spaces or other scripts cannot be published."""
-    assert commands.check_name(name) == name
+    assert check_name(name) == name
 
 
 @pytest.mark.parametrize(
@@ -381,7 +406,7 @@ def test_a_name_may_be_anything_a_file_is_called(name: str) -> None:
 def test_a_name_that_would_mislead_or_escape_is_refused(name: object, text: str) -> None:
     """Broken: a name climbs out of a directory, rewrites a terminal or shadows a content id."""
     with pytest.raises(BadRequest, match=text):
-        commands.check_name(name)
+        check_name(name)
 
 
 @pytest.mark.parametrize(
@@ -390,14 +415,14 @@ def test_a_name_that_would_mislead_or_escape_is_refused(name: object, text: str)
 )
 def test_a_version_is_split_from_its_name(text: str, expected: tuple[str, int | None]) -> None:
     """Broken: an earlier version cannot be reached, or another one answers."""
-    assert commands.split_version(text) == expected
+    assert split_version(text) == expected
 
 
 @pytest.mark.parametrize("text", ["a@", "a@v", "a@v0", "a@v01", "a@V3", "a@v1@v2", "@v1", "a@v1 "])
 def test_a_malformed_version_is_refused(text: str) -> None:
     """Broken: a mistyped version quietly means another one."""
     with pytest.raises(BadRequest):
-        commands.split_version(text)
+        split_version(text)
 
 
 @pytest.mark.parametrize(
@@ -459,16 +484,16 @@ plain = (
 @given(st.data())
 def test_arbitrary_requests_are_operations_or_bad_requests(data: st.DataObject) -> None:
     """Broken: a malformed request raises what a tracker does not expect, in the apply path too."""
-    cls = commands.BY_NAME[data.draw(st.sampled_from(sorted(commands.BY_NAME)))]
+    cls = BY_NAME[data.draw(st.sampled_from(sorted(BY_NAME)))]
     message: wire.Message = {"op": cls.op}
     for spec in dataclasses.fields(cls):
         if data.draw(st.booleans()):
             message[spec.name] = data.draw(plain)
     try:
-        operation = commands.parse(message)
+        operation = parse(message)
     except BadRequest:
         return
-    assert commands.parse(operation.to_wire()) == operation
+    assert parse(operation.to_wire()) == operation
 
 
 def test_records_survive_the_wire_and_say_what_they_lack() -> None:
@@ -485,21 +510,21 @@ def test_records_survive_the_wire_and_say_what_they_lack() -> None:
 
 def test_writes_reads_and_the_rest_are_told_apart() -> None:
     """Broken: a write is answered without the log, or a read is written to it."""
-    assert not set(commands.WRITES) & set(commands.READS)
-    others = set(commands.BY_NAME.values()) - set(commands.WRITES) - set(commands.READS)
+    assert not set(WRITES) & set(READS)
+    others = set(BY_NAME.values()) - set(WRITES) - set(READS)
     operators = {Status, ReadStats, Ping, TransferLeadership, TakeSnapshot, SnapshotPart, ReadLog}
     access = {ReadAuthority, Enroll, RenewCertificate, RotateAuthorities}
     access |= {SetIdentity, ObtainIdentity}
     clients = {Renew, WatchChanges, Invite, Invitations, AwaitAssignments, QueueWrite, ReportMirror}
-    clients.add(commands.QueueJob)
+    clients.add(QueueJob)
     assert others == clients | {AddNode, RemoveNode} | operators | access
 
 
 def test_a_content_id_is_64_small_hexadecimal_digits() -> None:
     """Broken: a name is taken for a content id, or a content id for a name."""
-    assert commands.parse_content_hex(CONTENT.hex()) == CONTENT
+    assert parse_content_hex(CONTENT.hex()) == CONTENT
     for text in (CONTENT.hex().upper(), CONTENT.hex()[:-1], "a", ""):
-        assert commands.parse_content_hex(text) is None
+        assert parse_content_hex(text) is None
 
 
 @pytest.mark.parametrize("code", sorted(BY_CODE))

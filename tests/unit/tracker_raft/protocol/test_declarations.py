@@ -3,9 +3,12 @@
 import pytest
 
 from tracker_raft.machine.handlers.dispatch import handler, require_handlers
-from tracker_raft.protocol import commands
-from tracker_raft.protocol.operation import Operation, control, internal, read, write
+from tracker_raft.protocol.files import Lookup
+from tracker_raft.protocol.operation import Operation, control, internal, names_written, read, write
+from tracker_raft.protocol.operation_list import by_name
+from tracker_raft.protocol.retention import Tag
 from tracker_raft.protocol.roles import PUBLISHER
+from tracker_raft.protocol.trackers import Ping
 from tracker_raft.versions import NEWEST
 
 WHOLE = {"since": NEWEST, "role": PUBLISHER, "names": "name", "phrase": "pinned {name}"}
@@ -26,7 +29,7 @@ def test_a_whole_declaration_makes_an_operation():
     """Broken: the refusals below would prove nothing."""
     pin = declare(**WHOLE).from_wire({"name": "team/a"})
     assert pin.to_wire() == {"op": "pin", "name": "team/a"}
-    assert commands.names_written(pin) == ("team/a",)
+    assert names_written(pin) == ("team/a",)
     assert [*pin.audit({})] == [(0, "team/a", "")]
 
 
@@ -58,13 +61,13 @@ def test_a_phrase_needs_audit_rows():
 def test_each_class_has_a_declaration_and_a_name_of_its_own():
     """Broken: an operation takes over the rights of another."""
 
-    class Pin(commands.Lookup):
+    class Pin(Lookup):
         pass
 
     with pytest.raises(TypeError, match="Pin lacks"):
-        commands.by_name([Pin])
+        by_name([Pin])
     with pytest.raises(TypeError, match="two operations"):
-        commands.by_name([declare(**WHOLE), declare(**WHOLE)])
+        by_name([declare(**WHOLE), declare(**WHOLE)])
 
 
 @pytest.mark.parametrize(
@@ -84,7 +87,7 @@ def test_what_the_machine_runs_needs_a_handler(decorate):
 
 @pytest.mark.parametrize(
     ("cls", "error"),
-    [(commands.Tag, "two handlers"), (commands.Ping, "not a"), (declare(**WHOLE), "commands.py")],
+    [(Tag, "two handlers"), (Ping, "not a"), (declare(**WHOLE), "commands.py")],
 )
 def test_a_handler_is_the_only_one_of_a_listed_operation(cls, error):
     """Broken: a handler replaces another, or is never called."""

@@ -5,13 +5,13 @@ import pytest
 from tracker_raft.cli.common import error_text
 from tracker_raft.errors import Forbidden, NoTracker
 from tracker_raft.identity import rights
-from tracker_raft.protocol import commands
+from tracker_raft.protocol.operation_list import BY_NAME, too_early, unknown
 from tracker_raft.protocol.plain_words import WORDS
 from tracker_raft.versions import MEMBERS
 
 
 def test_each_operation_of_clients_has_words():
-    assert WORDS.keys() == {*commands.BY_NAME, MEMBERS}
+    assert WORDS.keys() == {*BY_NAME, MEMBERS}
     assert [words for words in WORDS.values() if "_" in words or ": " in words] == []
 
 
@@ -19,11 +19,11 @@ def test_each_operation_of_clients_has_words():
     ("error", "text"),
     [
         (
-            commands.too_early("add_token", 2),
+            too_early("add_token", 2),
             "the cluster is at version 2, and making the join token needs version 3; ",
         ),
-        (commands.unknown("add_token"), "making the join token is not known here (upgrade"),
-        (commands.unknown("fly"), "operation 'fly' is not known here"),
+        (unknown("add_token"), "making the join token is not known here (upgrade"),
+        (unknown("fly"), "operation 'fly' is not known here"),
         (NoTracker("listing the names: no tracker answered"), "go: no tracker answered"),
     ],
 )

@@ -8,7 +8,7 @@ import pytest
 from manual_loop import Loop
 
 from tracker_raft.errors import BadRequest, Busy, ShuttingDown
-from tracker_raft.protocol.commands import Invitations, Invite, token_for
+from tracker_raft.protocol.swarm import Invitations, Invite, token_for
 from tracker_raft.server.invitations import (
     KEPT_PEERS,
     KEPT_PER_PEER,

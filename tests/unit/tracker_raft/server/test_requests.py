@@ -23,11 +23,18 @@ from tracker_raft.errors import (
     P2PError,
     UnknownOperation,
 )
+from tracker_raft.fleet.protocol.copies import KeepVersion, RegisterAgent
+from tracker_raft.fleet.protocol.placements import AddPlacement
 from tracker_raft.machine.tables import DECODER
 from tracker_raft.node.tracker import TrackerServices
-from tracker_raft.protocol import commands
-from tracker_raft.protocol.commands import INTEGER_MAX, Level, check_int
+from tracker_raft.protocol.access import ObtainIdentity, SetIdentity
+from tracker_raft.protocol.batches import NewFile, PublishMany
 from tracker_raft.protocol.entries import ROWS_SINCE, unpack_operation
+from tracker_raft.protocol.fields import check_int
+from tracker_raft.protocol.files import Publish, Remove
+from tracker_raft.protocol.operation import Level
+from tracker_raft.protocol.operation_list import BY_NAME, READS, WRITES
+from tracker_raft.protocol.retention import Tag
 from tracker_raft.protocol.signatures import SIGNER_BYTES, Signature
 from tracker_raft.raft.proposals.admission import AdmissionControl
 from tracker_raft.raft.proposals.pending import NOWHERE
@@ -36,6 +43,7 @@ from tracker_raft.server.requests import SHORT_PAGE
 from tracker_raft.server.server import Server
 from tracker_raft.server.time_slices import RoundBudget
 from tracker_raft.support.boundary import Boundary
+from tracker_raft.support.checks import INTEGER_MAX
 from tracker_raft.versions import NEWEST, OLDEST, SIGNED_SINCE, WIDE_LABELS_SINCE
 
 ANY = st.none() | st.booleans() | st.integers() | st.text(max_size=3) | st.just((1,))
@@ -165,7 +173,7 @@ def test_a_publish_by_the_short_way_is_the_same_publish(
 
 def test_a_publish_is_an_array_only_where_all_read_it() -> None:
     """Broken: a tracker that is not upgraded yet reads garbage, and all of the entry is lost."""
-    publish = commands.Publish("a", bytes(32), 1, 1, 1 << 16)
+    publish = Publish("a", bytes(32), 1, 1, 1 << 16)
     message = {"id": 1, **publish.to_wire(), "session": 3, "seq": 2, "low": 1}
     bodies = []
     for asked in (OLD, NEW):
@@ -177,14 +185,14 @@ def test_a_publish_is_an_array_only_where_all_read_it() -> None:
 
 def test_signatures_are_logged_where_all_store_them() -> None:
     """Broken: during an upgrade trackers of two releases have different states."""
-    publish = commands.Publish("a", bytes(32), 1, 1, 1 << 16, signature=SIGNED)
-    many = commands.PublishMany.of([commands.NewFile("a", bytes(32), 1, 1, 1 << 16)])
+    publish = Publish("a", bytes(32), 1, 1, 1 << 16, signature=SIGNED)
+    many = PublishMany.of([NewFile("a", bytes(32), 1, 1, 1 << 16)])
     signed = replace(many, signer=SIGNED[:SIGNER_BYTES], signatures=bytes(80), versions=(7,))
     operations = (
         publish,
         signed,
-        commands.Remove("a@v2", SIGNED),
-        commands.Tag("a", "t", 1, 0, SIGNED),
+        Remove("a@v2", SIGNED),
+        Tag("a", "t", 1, 0, SIGNED),
     )
     for asked, kept in ((OLD, False), (NEW, False), (Asked(SIGNED_SINCE), True)):
         for operation in operations:
@@ -197,9 +205,9 @@ def test_signatures_are_logged_where_all_store_them() -> None:
 def test_wide_labels_are_logged_only_where_all_decode_them() -> None:
     """Broken: a tracker that is not upgraded yet refuses an entry that the others apply."""
     for operation in (
-        commands.AddPlacement("a", "gpu=NVIDIA H200"),
-        commands.KeepVersion("a", on="site=zürich"),
-        commands.RegisterAgent("p", "h", "site=zürich", run=1),
+        AddPlacement("a", "gpu=NVIDIA H200"),
+        KeepVersion("a", on="site=zürich"),
+        RegisterAgent("p", "h", "site=zürich", run=1),
     ):
         message = {"id": 1, **operation.to_wire(), "session": 3, "seq": 2, "low": 1}
         assert "need 4" in str(Asked(WIDE_LABELS_SINCE - 1).outcome(message))
@@ -212,11 +220,11 @@ def test_wide_labels_are_logged_only_where_all_decode_them() -> None:
 @pytest.mark.parametrize(
     "operation",
     [
-        commands.Publish("a", bytes(32), 1, 1, 1 << 16, signature=SIGNED),
-        commands.Remove("a@v2", SIGNED),
-        commands.Tag("a", "1.0", 1, 0, SIGNED),
-        commands.AddPlacement("a", "gpu=NVIDIA H200"),
-        commands.AddPlacement("a", ahead=True),
+        Publish("a", bytes(32), 1, 1, 1 << 16, signature=SIGNED),
+        Remove("a@v2", SIGNED),
+        Tag("a", "1.0", 1, 0, SIGNED),
+        AddPlacement("a", "gpu=NVIDIA H200"),
+        AddPlacement("a", ahead=True),
     ],
 )
 def test_a_tracker_that_is_behind_logs_a_write_as_the_others_do(applied, operation) -> None:
@@ -242,7 +250,7 @@ def test_a_tracker_that_is_behind_logs_a_write_as_the_others_do(applied, operati
 def test_a_tracker_that_cannot_catch_up_logs_no_unsigned_write() -> None:
     asked, alone = Asked(OLDEST), NoLeader("nobody leads")
     asked.replica.read = lambda level, seen, deadline_s, done, **more: done(alone)
-    remove = commands.Remove("a@v2", SIGNED).to_wire()
+    remove = Remove("a@v2", SIGNED).to_wire()
     refusal = asked.outcome({"id": 1, **remove, "session": 3, "seq": 2, "low": 1})
     assert refusal == {**alone.to_wire(), "request": "3/2"}
 
@@ -252,9 +260,9 @@ def test_a_signature_from_the_future_is_refused() -> None:
     late = Signature(2**63, bytes(16), bytes(32), 1, bytes(64)).packed()
     asked = Asked(SIGNED_SINCE)
     for operation in (
-        commands.Publish("a", bytes(32), 1, 1, 1 << 16, signature=late),
-        commands.Remove("a@v2", late),
-        commands.Tag("a", "t", 1, pointer=late),
+        Publish("a", bytes(32), 1, 1, 1 << 16, signature=late),
+        Remove("a@v2", late),
+        Tag("a", "t", 1, pointer=late),
     ):
         message = {"id": 1, **operation.to_wire(), "session": 3, "seq": 2, "low": 1}
         with pytest.raises(BadRequest, match="more than a day after"):
@@ -269,7 +277,7 @@ def test_a_write_that_waited_for_a_new_role_needs_no_second_proof() -> None:
     asked.replica.machine.refusal = lambda actor, names: refusals.pop(0)
     asked.replica.machine.secret_hash = lambda session: b"of a secret that was sent before"
     asked.replica.read = lambda level, seen, deadline_s, done, **more: done(None)
-    publish = commands.Publish("a", bytes(32), 1, 1, 1 << 16).to_wire()
+    publish = Publish("a", bytes(32), 1, 1, 1 << 16).to_wire()
     asked.request({"id": 1, **publish, "session": 3, "seq": 2, "low": 1})
     assert len(asked.given) == 1 and not asked.answers and not refusals
 
@@ -279,7 +287,7 @@ EDGES = (0, 1, 7, 8, INTEGER_MAX, INTEGER_MAX + 1, -1, True, 1.0, "1", None)
 
 def test_the_numbers_of_a_write_are_each_in_its_range() -> None:
     """Broken: a write whose low is above its seq comes into the log, or a good one is refused."""
-    publish = commands.Publish("a", bytes(32), 1, 1, 1 << 16).to_wire()
+    publish = Publish("a", bytes(32), 1, 1, 1 << 16).to_wire()
     for session, seq, low in itertools.product(EDGES, repeat=3):
         message = {"id": 1, **publish, "session": session, "seq": seq, "low": low}
         try:
@@ -303,10 +311,10 @@ def test_an_unknown_operation_is_refused_by_its_name(word: object) -> None:
 def test_each_operation_of_the_protocol_is_handled() -> None:
     """Broken: a word is known and answered by what another one does."""
     handlers = NEW.server.requests.handlers
-    assert handlers.keys() == commands.BY_NAME.keys()
+    assert handlers.keys() == BY_NAME.keys()
     places = {word: handler.__name__ for word, handler in handlers.items()}
-    writes = {cls.op: "write" for cls in commands.WRITES}
-    reads = {cls.op: "_read" for cls in commands.READS}
+    writes = {cls.op: "write" for cls in WRITES}
+    reads = {cls.op: "_read" for cls in READS}
     special = {"publish": "_publish", "watch": "_watch", "renew": "_renew_lease"}
     special |= {"invite": "_invite", "invitations": "_await_invitations"}
     special |= {
@@ -319,7 +327,7 @@ def test_each_operation_of_the_protocol_is_handled() -> None:
         "register_agent": "_register_agent",
         "assignments": "_await_assignments",
     }
-    control = dict.fromkeys(commands.BY_NAME, "_run_admin")
+    control = dict.fromkeys(BY_NAME, "_run_admin")
     assert places == {**control, **writes, **reads, **special}
 
 
@@ -382,9 +390,7 @@ def test_a_page_of_a_listing_is_short_while_clients_wait(
     assert len(long) == 2, "others wait after a page, not after a few names"
 
 
-@pytest.mark.parametrize(
-    "operation", [commands.SetIdentity("required"), commands.ObtainIdentity("")]
-)
+@pytest.mark.parametrize("operation", [SetIdentity("required"), ObtainIdentity("")])
 @pytest.mark.parametrize("is_stale", [True, False])
 def test_a_step_towards_identity_is_refused_only_by_current_state(operation, is_stale) -> None:
     """Broken: a tracker that still replays its log says that it has no certificate."""

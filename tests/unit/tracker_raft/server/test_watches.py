@@ -14,11 +14,11 @@ from manual_loop import Loop
 
 from tracker_raft.config import MachineLimits, WireLimits
 from tracker_raft.errors import Busy, Compacted, LimitReached, ShuttingDown
-from tracker_raft.machine import TrackerMachine
 from tracker_raft.machine.names import history
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.protocol.access import Actor
 from tracker_raft.protocol.changes import Place
-from tracker_raft.protocol.commands import WatchChanges
+from tracker_raft.protocol.files import WatchChanges
 from tracker_raft.raft.proposals.pending import Reply, opened
 from tracker_raft.server.long_polls import ANSWERS_PER_ITERATION, ITERATION_S
 from tracker_raft.server.watches import LEADER_S, Watches

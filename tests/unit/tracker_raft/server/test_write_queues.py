@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pytest
 
 from tracker_raft.errors import Busy
-from tracker_raft.protocol.commands import QueueWrite
+from tracker_raft.protocol.write_queue import QueueWrite
 from tracker_raft.server.write_queues import HOLD_S, WriteQueues
 from tracker_raft.support.boundary import Boundary
 

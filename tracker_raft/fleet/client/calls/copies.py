@@ -25,9 +25,21 @@ from tracker_raft.errors import NotFound
 from tracker_raft.fleet.client.calls.placements import ordered_selector
 from tracker_raft.fleet.client.results import AgentRecord, RolloutHost
 from tracker_raft.fleet.protocol.agents import AgentState
+from tracker_raft.fleet.protocol.copies import (
+    CONTENTS_MAX,
+    Drain,
+    KeepVersion,
+    ReadCopies,
+    ReadHeldCopies,
+    ReadMissingCopies,
+    ReadNeededCopies,
+    ReleaseCopies,
+    ReportCopies,
+    ReportFailures,
+)
 from tracker_raft.fleet.protocol.placements import RolloutState
-from tracker_raft.protocol import commands
-from tracker_raft.protocol.commands import FileRecord, check_content
+from tracker_raft.protocol.fields import check_content, check_peer
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.arguments import (
     Duration,
     Selector,
@@ -38,11 +50,11 @@ from tracker_raft.support.as_json import AsJson
 from tracker_raft.support.structs import dataclass
 
 PAGE = 500
-COPIES_FEATURE = Feature(lambda: commands.ReadMissingCopies(limit=1))
+COPIES_FEATURE = Feature(lambda: ReadMissingCopies(limit=1))
 
 
 def _peers(values: Sequence[object]) -> tuple[str, ...]:
-    return tuple(map(commands.check_peer, values))
+    return tuple(map(check_peer, values))
 
 
 @dataclass(frozen=True, slots=True)
@@ -147,7 +159,7 @@ class Draining(AsJson):
 
 
 class CopyCalls:
-    """The methods of :class:`~tracker_raft.client.TrackerClient` for copies. They need cluster
+    """The methods of :class:`~tracker_raft.TrackerClient` for copies. They need cluster
     version 4: until all trackers run release 0.3.0, writes are refused."""
 
     call: Callable[..., Reply]
@@ -202,7 +214,7 @@ class CopyCalls:
         name, content, deadline_s = target_of(self, name, deadline_s)
         selector = ordered_selector(narrowing("on", on, "for any agents"))
         terms = copies, selector, apart, or_fewer, check, inherited
-        operation = commands.KeepVersion(name, *terms, expected_content=content)
+        operation = KeepVersion(name, *terms, expected_content=content)
         return read_reply(operation, self.call(operation, deadline_s=deadline_s), VersionCopies)
 
     def copies(self, name: Reference, *, deadline_s: Duration | None = None) -> VersionCopies:
@@ -224,7 +236,7 @@ class CopyCalls:
         Example:
             >>> print(client.copies("models/a@stable"))
         """
-        operation = commands.ReadCopies(reference_of(name))
+        operation = ReadCopies(reference_of(name))
         found = read_reply(operation, self.call(operation, deadline_s=deadline_s), VersionCopies)
         check_same(name, found.file)
         return found
@@ -236,7 +248,7 @@ class CopyCalls:
         page."""
         check_prefix(prefix)
         call = partial(self.call, deadline_s=deadline_s)
-        make = partial(commands.ReadMissingCopies, prefix, limit=PAGE)
+        make = partial(ReadMissingCopies, prefix, limit=PAGE)
         for _, page in pages(call, make, "versions", MissingCopies, _key_of):
             yield from page
 
@@ -264,7 +276,7 @@ class CopyCalls:
         Example:
             >>> state = client.drain("gpu2")
         """
-        self.call(commands.Drain(host, undo), deadline_s=deadline_s)
+        self.call(Drain(host, undo), deadline_s=deadline_s)
         return self.draining(host, rescue=not undo, deadline_s=deadline_s)
 
     def draining(
@@ -294,7 +306,7 @@ class CopyCalls:
     ) -> Iterator[tuple[list[tuple[str, bool]], int]]:
         after = b""
         while True:
-            operation = commands.ReadNeededCopies(peer, after)
+            operation = ReadNeededCopies(peer, after)
             reply = self.call(operation, deadline_s=deadline_s)
             rows, after, backed_up = read_reply(operation, reply, _needed_page)
             yield rows, backed_up
@@ -315,8 +327,8 @@ class CopyCalls:
         """Return the copies that the trackers count for ``peer``, an agent of this user. Raises
         :class:`NotFound` unless it is registered."""
 
-        def make(after: str = "") -> commands.ReadHeldCopies:
-            return commands.ReadHeldCopies(peer, bytes.fromhex(after), room_for, last_resort)
+        def make(after: str = "") -> ReadHeldCopies:
+            return ReadHeldCopies(peer, bytes.fromhex(after), room_for, last_resort)
 
         call = partial(self.call, deadline_s=deadline_s)
         found = [*pages(call, make, "copies", _held, lambda row: (row[0].hex(),))]
@@ -345,7 +357,7 @@ class CopyCalls:
         """
         room_bytes = in_bytes(room_bytes)
         fields = tuple(held), tuple(lost), room_bytes, ready, checked is not None
-        operation = commands.ReportCopies(peer, revision, *fields, tuple(checked or ()))
+        operation = ReportCopies(peer, revision, *fields, tuple(checked or ()))
         reply = self.call(operation, deadline_s=deadline_s)
         next_revision = read_key(operation, reply, "revision", int)
         return next_revision, read_key(operation, reply, "refused", _contents)
@@ -363,7 +375,7 @@ class CopyCalls:
 
         Needs cluster version 5. Raises :class:`NotFound` unless the agent is registered.
         """
-        operation = commands.ReportFailures(
+        operation = ReportFailures(
             peer, tuple(sorted(failures.items())), tuple((codes or {}).items())
         )
         self.call(operation, deadline_s=deadline_s)
@@ -380,9 +392,9 @@ class CopyCalls:
     ) -> frozenset[bytes]:
         """Ask whether an agent may evict these contents. Returns those that must stay."""
         asked, needed = sorted(contents), set[bytes]()
-        for start in range(0, len(asked), commands.CONTENTS_MAX):
-            some = tuple(asked[start : start + commands.CONTENTS_MAX])
-            operation = commands.ReleaseCopies(peer, some, room_for, last_resort, only_duplicates)
+        for start in range(0, len(asked), CONTENTS_MAX):
+            some = tuple(asked[start : start + CONTENTS_MAX])
+            operation = ReleaseCopies(peer, some, room_for, last_resort, only_duplicates)
             reply = self.call(operation, deadline_s=deadline_s)
             needed |= read_key(operation, reply, "needed", _contents)
         return frozenset(needed)

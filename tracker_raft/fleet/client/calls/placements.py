@@ -33,15 +33,26 @@ from tracker_raft.fleet.client.results import (
     Rollout,
     RolloutHost,
 )
-from tracker_raft.fleet.protocol.agents import AgentReport, join_labels
+from tracker_raft.fleet.protocol.agents import AgentReport, ReadAgents, ReportAgent, join_labels
 from tracker_raft.fleet.protocol.assignment_changes import KnownRows
-from tracker_raft.fleet.protocol.placements import KNOWN_BYTES_MAX
+from tracker_raft.fleet.protocol.copies import RegisterAgent
+from tracker_raft.fleet.protocol.placements import (
+    KNOWN_BYTES_MAX,
+    AddPlacement,
+    AwaitAssignments,
+    EndPlacement,
+    ReadPlacements,
+    ReadRollout,
+)
+from tracker_raft.fleet.protocol.rollouts import Preheat
 from tracker_raft.fleet.protocol.turns import (
+    ReadSwitches,
     parse_at_once,
     soaks_too_early,
     turns_too_early,
 )
 from tracker_raft.identity.tickets import Tickets
+from tracker_raft.origins.protocol.operations import BindOrigin, UnbindOrigin
 from tracker_raft.origins.protocol.placed_repos import (
     BOUND_TO,
     is_image,
@@ -51,8 +62,8 @@ from tracker_raft.origins.protocol.placed_repos import (
     repo_url,
     round_url,
 )
-from tracker_raft.protocol import commands
-from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.files import Lookup
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.protocol.wide_tags import explaining_older_trackers
 from tracker_raft.support.arguments import (
     Duration,
@@ -73,14 +84,14 @@ SILENCE_S = 5.0
 """Silence after which a tracker is pinged while an agent waits. Long, because many agents wait all
 the time."""
 
-TURNS_FEATURE = Feature(lambda: commands.ReadSwitches(limit=1))
-SOAKS_FEATURE = Feature(lambda: commands.ReadSwitches(limit=1), "soaks")
+TURNS_FEATURE = Feature(lambda: ReadSwitches(limit=1))
+SOAKS_FEATURE = Feature(lambda: ReadSwitches(limit=1), "soaks")
 IMAGES_FEATURE = META_FEATURE
 """Images need the same cluster version as metadata."""
 
 
 class PlacementCalls:
-    """The methods of :class:`~tracker_raft.client.TrackerClient` for placements and agents.
+    """The methods of :class:`~tracker_raft.TrackerClient` for placements and agents.
 
     They raise :class:`~tracker_raft.errors.Unsupported` while a tracker of the cluster runs a
     release before 0.2.0.
@@ -161,7 +172,7 @@ class PlacementCalls:
             raise BadRequest("copies is 0, expected 1 or more, or None for all agents")
         selector = ordered_selector(narrowing("on", on, "for all agents"))
         pace = (0, 0) if at_once is None else parse_at_once(at_once)
-        make = commands.Preheat if fetch_only else commands.AddPlacement
+        make = Preheat if fetch_only else AddPlacement
         operation = make(name, selector, copies or 0, ttl_ms, ahead, *pace, soak_ms, content)
         if soak_ms is not None and not supports(self, SOAKS_FEATURE, deadline_s):
             raise soaks_too_early()
@@ -189,7 +200,7 @@ class PlacementCalls:
 
     def _bind_to_mirrors(self, name: str, deadline: Deadline) -> None:
         if not is_image(name):
-            self.call(commands.BindOrigin(name, BOUND_TO), deadline_s=deadline.rest())
+            self.call(BindOrigin(name, BOUND_TO), deadline_s=deadline.rest())
             return
         if not supports(self, IMAGES_FEATURE, deadline.rest()):
             raise Unsupported(
@@ -197,10 +208,10 @@ class PlacementCalls:
                 f"trackers, and cluster version {IMAGES_SINCE}; nothing was done"
             )
         with suppress(NotFound):
-            self.call(commands.UnbindOrigin(name), deadline_s=deadline.rest())
+            self.call(UnbindOrigin(name), deadline_s=deadline.rest())
         with suppress(Conflict):  # another caller has just begun a round, which serves as well
             url = round_url(secrets.randbits(64))
-            self.call(commands.BindOrigin(name, url), deadline_s=deadline.rest())
+            self.call(BindOrigin(name, url), deadline_s=deadline.rest())
 
     def _require_turns(self, deadline_s: Duration | None) -> None:
         """Raise an error unless the tracker supports turns. An older one would ignore ``at_once``,
@@ -240,13 +251,13 @@ class PlacementCalls:
                 on = OMITTED
         selector = ordered_selector(narrowing("on", on, f"to end all placements of {name!r}"))
         try:
-            self.call(commands.EndPlacement(name, selector, content), deadline_s=deadline_s)
+            self.call(EndPlacement(name, selector, content), deadline_s=deadline_s)
         except NotFound as error:
             raise _with_url(error, name) from None
         left = self.placements(name, deadline_s=deadline_s)
         if (name != given or is_image(name)) and all(one.name != name for one in left):
             with suppress(NotFound):
-                self.call(commands.UnbindOrigin(name), deadline_s=deadline_s)
+                self.call(UnbindOrigin(name), deadline_s=deadline_s)
 
     def placements(
         self, prefix: str = "", *, deadline_s: Duration | None = None
@@ -268,7 +279,7 @@ class PlacementCalls:
             >>> placed = [one.name for one in client.placements("models/")]
         """
         call, prefix = partial(self.call, deadline_s=deadline_s), placed_prefix(prefix)
-        make = partial(commands.ReadPlacements, prefix.partition("@")[0], limit=PAGE)
+        make = partial(ReadPlacements, prefix.partition("@")[0], limit=PAGE)
         for _, page in pages(call, make, "placements", _placement, _key_of):
             yield from (one for one in page if one.name.startswith(prefix))
 
@@ -289,7 +300,7 @@ class PlacementCalls:
             >>> labels = {agent.host: agent.labels for agent in client.agents()}
         """
         call = partial(self.call, deadline_s=deadline_s)
-        make = partial(commands.ReadAgents, limit=PAGE, with_keys=True)
+        make = partial(ReadAgents, limit=PAGE, with_keys=True)
         for _, page in pages(call, make, "agents", AgentRecord, _peer_of):
             yield from page
 
@@ -313,7 +324,7 @@ class PlacementCalls:
         """
         name = placed_name(current_reference(self, name, deadline_s)[0])
         call = partial(self.call, deadline_s=deadline_s)
-        make = partial(commands.ReadRollout, name, limit=PAGE)
+        make = partial(ReadRollout, name, limit=PAGE)
         hosts: list[RolloutHost] = []
         found = Rollout(name, None, ())
         try:
@@ -387,7 +398,7 @@ class PlacementCalls:
         one that reports its copies. That needs cluster version 4. ``codes`` has the
         :class:`FailureCode` of each failed content, and is ignored before cluster version 10.
         """
-        make = partial(commands.RegisterAgent, run=run) if run else commands.ReportAgent
+        make = partial(RegisterAgent, run=run) if run else ReportAgent
         operation = make(
             peer,
             host,
@@ -418,7 +429,7 @@ class PlacementCalls:
         wait_s = in_seconds(wait_s)
         wait_ms = milliseconds("wait_s", wait_s)
         known = self._assigned
-        operation = commands.AwaitAssignments(
+        operation = AwaitAssignments(
             peer, seen or "", wait_ms, known.hashes[:KNOWN_BYTES_MAX], known.is_of(seen)
         )
         reply = self._requester.wait(
@@ -444,7 +455,7 @@ class PlacementCalls:
     def _described(self, file: dict[str, Any]) -> dict[str, Any]:
         """Complete a file record with its time, publisher and metadata, which the trackers left out
         so that the assignments fit a frame."""
-        lookup = commands.Lookup(FileRecord.from_wire(file).versioned)
+        lookup = Lookup(FileRecord.from_wire(file).versioned)
         try:
             found = self.call(lookup).body["files"][0]
         except NotFound:  # the next assignments lack it

@@ -14,13 +14,15 @@ from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.fleet.client.release import Release
 from tracker_raft.fleet.protocol.releases import ReadReleases
-from tracker_raft.protocol.commands import FileRecord, Level, Operation, split_reference
+from tracker_raft.protocol.fields import split_reference
+from tracker_raft.protocol.operation import Level, Operation
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.arguments import Duration
 from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 
 class ReleaseCalls:
-    """The methods of :class:`~tracker_raft.client.TrackerClient` that list releases."""
+    """The methods of :class:`~tracker_raft.TrackerClient` that list releases."""
 
     call: Callable[..., Reply]
     lookup: Callable[..., FileRecord]

@@ -16,16 +16,11 @@ from tracker_raft.errors import Conflict, P2PError
 from tracker_raft.fleet.client.calls.placements import ordered_selector
 from tracker_raft.fleet.client.push_signer import PushSigner
 from tracker_raft.fleet.protocol.agents import STAGE_LEASE_MS
-from tracker_raft.protocol import commands
-from tracker_raft.protocol.commands import (
-    INTEGER_MAX,
-    VERSION_MAX,
-    FileRecord,
-    Operation,
-    check_int,
-    content_bytes,
-)
+from tracker_raft.fleet.protocol.staging import CheckPush, CommitStage, EndStage, RenewStage, Stage
+from tracker_raft.protocol.fields import VERSION_MAX, check_int, content_bytes
 from tracker_raft.protocol.meta import NO_META, Meta, given_meta, meta_text
+from tracker_raft.protocol.operation import Operation
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.arguments import (
     Duration,
     Selector,
@@ -34,6 +29,7 @@ from tracker_raft.support.arguments import (
     in_seconds,
 )
 from tracker_raft.support.as_json import AsJson
+from tracker_raft.support.checks import INTEGER_MAX
 from tracker_raft.support.structs import dataclass
 
 FINISH_S: Final = 5.0
@@ -76,7 +72,7 @@ class Committed(AsJson):
 
 
 class StagingCalls:
-    """The methods of :class:`~tracker_raft.client.TrackerClient` for a push. Before cluster version
+    """The methods of :class:`~tracker_raft.TrackerClient` for a push. Before cluster version
     5 they raise :class:`Unsupported` or :class:`UnknownOperation`."""
 
     call: Callable[..., Reply]
@@ -96,7 +92,7 @@ class StagingCalls:
     ) -> int:
         """Begin a push: raise what :meth:`stage` would raise for any content. Returns ``began``
         for that call, the position of this push among others."""
-        operation = commands.CheckPush(name, b"", 0, _tags(tags), copies, _selector(on), or_fewer)
+        operation = CheckPush(name, b"", 0, _tags(tags), copies, _selector(on), or_fewer)
         reply = self.call(operation, deadline_s=deadline_s)
         return read_key(operation, reply, "began", int)
 
@@ -145,7 +141,7 @@ class StagingCalls:
         wish = _tags(tags), copies, _selector(on), apart, or_fewer, anew, began
         fields = (name, content_bytes(content), push, *numbers, *wish, lease_ms)
         given = given_meta(meta)
-        plain = commands.Stage(
+        plain = Stage(
             *fields,
             meta=meta_text(given),
             base=bytes(base),
@@ -188,7 +184,7 @@ class StagingCalls:
     def renew_stage(self, staged: Staged, *, deadline_s: Duration | None = None) -> None:
         """Renew the lease of a staged version. Raises :class:`NotFound` if the lease has ended, so
         that you must :meth:`stage` it again."""
-        self.call(commands.RenewStage(*_lease(staged)), deadline_s=deadline_s)
+        self.call(RenewStage(*_lease(staged)), deadline_s=deadline_s)
 
     def commit_stage(
         self,
@@ -219,7 +215,7 @@ class StagingCalls:
         :class:`LimitReached`. Nothing has changed then.
         """
         file, deadline = staged.file, self._deadline(deadline_s)
-        plain = commands.CommitStage(
+        plain = CommitStage(
             *_lease(staged),
             staged.tags,
             meta=meta_text(staged.meta),
@@ -238,7 +234,7 @@ class StagingCalls:
         )
 
         def signed(signer: PushSigner) -> Operation:
-            renew = commands.RenewStage(*_lease(staged))
+            renew = RenewStage(*_lease(staged))
             after_ms = read_key(renew, self._within(renew, deadline), "after_ms", int)
             return signer.committed(plain, file, after_ms)
 
@@ -260,14 +256,14 @@ class StagingCalls:
 
     def _end_stage(self, staged: Staged, finished: bool) -> None:
         try:
-            self.call(commands.EndStage(*_lease(staged), finished, staged.job), deadline_s=FINISH_S)
+            self.call(EndStage(*_lease(staged), finished, staged.job), deadline_s=FINISH_S)
         except P2PError as error:
             _log.info("another push of %s will count as a retry: %s", staged.file.versioned, error)
 
     def abort_stage(self, staged: Staged, *, deadline_s: Duration | None = None) -> bool:
         """End the lease of a staged version, so that no later commit succeeds. Idempotent. Return
         whether it was committed before, which is not undone."""
-        operation = commands.EndStage(*_lease(staged))
+        operation = EndStage(*_lease(staged))
         reply = self.call(operation, deadline_s=deadline_s)
         return read_key(operation, reply, "committed", bool)
 
@@ -276,7 +272,7 @@ class StagingCalls:
 
     def _sign_and_run(
         self,
-        plain: commands.Stage | commands.CommitStage,
+        plain: Stage | CommitStage,
         signed: Callable[[PushSigner], Operation],
         deadline: Deadline,
     ) -> Reply:

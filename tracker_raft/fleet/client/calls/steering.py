@@ -24,11 +24,13 @@ from tracker_raft.errors import (
 )
 from tracker_raft.fleet.client.calls.copies import VersionCopies
 from tracker_raft.fleet.client.results import Rollout, Undone
+from tracker_raft.fleet.protocol.rollouts import SkipHost
 from tracker_raft.origins.protocol.placed_repos import placed_name
-from tracker_raft.protocol import commands
-from tracker_raft.protocol.commands import FileRecord, split_reference
-from tracker_raft.protocol.fields import VERSION_MAX, check_int
+from tracker_raft.protocol.fields import VERSION_MAX, check_int, split_reference
+from tracker_raft.protocol.files import Publish
 from tracker_raft.protocol.meta import meta_text
+from tracker_raft.protocol.records import FileRecord
+from tracker_raft.protocol.retention import Tag
 from tracker_raft.support.arguments import Duration
 from tracker_raft.support.output.hints import quoted_command
 from tracker_raft.support.system.late_imports import LATE_IMPORT
@@ -43,7 +45,7 @@ number."""
 
 
 class SteeringCalls:
-    """The methods of :class:`~tracker_raft.client.TrackerClient` that skip a host and undo a
+    """The methods of :class:`~tracker_raft.TrackerClient` that skip a host and undo a
     rollout. They need cluster version 6."""
 
     call: Callable[..., Reply]
@@ -88,7 +90,7 @@ class SteeringCalls:
         """
         name, content, deadline_s = target_of(self, name, deadline_s)
         name = placed_name(name)
-        operation = commands.SkipHost(name, host, content)
+        operation = SkipHost(name, host, content)
         with if_supported():
             reply = self.call(operation, deadline_s=deadline_s)
             return read_key(operation, reply, "skipped", int)
@@ -156,7 +158,7 @@ class SteeringCalls:
                 way_back = self.copies(f"{bare}@v{found.undo}", deadline_s=deadline_s)
                 self._require_source(way_back, deadline_s)
             warning = self.tag_warning(bare, tag, found.undo, deadline_s=deadline_s)
-            back = commands.Tag(bare, tag, found.undo, before, gives_up=gives_up)
+            back = Tag(bare, tag, found.undo, before, gives_up=gives_up)
             with _unless_changed(name):
                 file = self._tag(back, deadline_s).file
         else:
@@ -187,7 +189,7 @@ class SteeringCalls:
         present = self.lookup(name, deadline_s=deadline_s)
         if present.version != newest:
             raise _moved_meanwhile(name)
-        again = commands.Publish(
+        again = Publish(
             *(name, bytes(good.content), good.size, good.manifest_bytes, good.piece_bytes),
             replace=True,
             meta=meta_text(good.signed_meta),

@@ -15,17 +15,23 @@ from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.fleet.client.results import Switches, Turn, turn_of
 from tracker_raft.fleet.protocol.agents import MESSAGE_BYTES_MAX
 from tracker_raft.fleet.protocol.presence import NO_WORKERS, ServerReport
-from tracker_raft.fleet.protocol.turns import TurnStep, turns_too_early
+from tracker_raft.fleet.protocol.rollouts import ReportRunning, ReportSwitch
+from tracker_raft.fleet.protocol.turns import (
+    ReadSwitches,
+    ReportTurn,
+    RetryRollout,
+    TurnStep,
+    turns_too_early,
+)
 from tracker_raft.origins.protocol.placed_repos import placed_name
-from tracker_raft.protocol import commands
-from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.arguments import (
     Duration,
 )
 
 
 class TurnCalls:
-    """The methods of :class:`~tracker_raft.client.TrackerClient` for turns. They need cluster
+    """The methods of :class:`~tracker_raft.TrackerClient` for turns. They need cluster
     version 5."""
 
     call: Callable[..., Reply]
@@ -67,11 +73,9 @@ class TurnCalls:
         """
         fields = peer, run, name, version, content, step, _one_line(message), previous, serial
         if runs is None:
-            operation = commands.ReportTurn(*fields)
+            operation = ReportTurn(*fields)
         else:
-            operation = commands.ReportSwitch(
-                *fields, runs, down, interrupted, no_command, lagging, *server
-            )
+            operation = ReportSwitch(*fields, runs, down, interrupted, no_command, lagging, *server)
         reply = self.call(operation, deadline_s=deadline_s)
         return read_key(operation, reply, "turn", turn_of)
 
@@ -92,7 +96,7 @@ class TurnCalls:
 
         It needs cluster version 6. The arguments and errors are those of :meth:`report_turn`.
         """
-        operation = commands.ReportRunning(peer, run, name, runs, down, serial, no_command, *server)
+        operation = ReportRunning(peer, run, name, runs, down, serial, no_command, *server)
         reply = self.call(operation, deadline_s=deadline_s)
         return read_key(operation, reply, "turn", turn_of)
 
@@ -118,7 +122,7 @@ class TurnCalls:
         """
         name, content, deadline_s = target_of(self, name, deadline_s)
         name = placed_name(name)
-        operation = commands.RetryRollout(name, content)
+        operation = RetryRollout(name, content)
         with if_supported():
             reply = self.call(operation, deadline_s=deadline_s)
             return read_key(operation, reply, "cleared", int)
@@ -128,7 +132,7 @@ class TurnCalls:
         """Iterate over the placed names that have hosts which are queued, switching or failed.
         ``deadline_s`` applies to each page."""
         call = partial(self.call, deadline_s=deadline_s)
-        for _, page in pages(call, commands.ReadSwitches, "rollouts", Switches, _name_of):
+        for _, page in pages(call, ReadSwitches, "rollouts", Switches, _name_of):
             yield from page
 
 

@@ -9,8 +9,9 @@ from tracker_raft.errors import TooFewHosts
 from tracker_raft.fleet.machine.agents.holders import HolderTable
 from tracker_raft.fleet.machine.agents.table import AgentRow, AgentTable
 from tracker_raft.fleet.protocol.agents import parse_labels
+from tracker_raft.fleet.protocol.staging import CheckPush
 from tracker_raft.machine.access.namespaces import NamespaceTable
-from tracker_raft.protocol.commands import CheckPush, namespace_of
+from tracker_raft.protocol.namespaces import namespace_of
 
 HOSTS_NAMED_MAX: Final = 3
 """The most hosts that an error message names for each reason why they cannot take a version."""

@@ -5,18 +5,19 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from tracker_raft.fleet.machine import lineage
-from tracker_raft.fleet.protocol.jobs import LINE_MAX
+from tracker_raft.fleet.protocol.jobs import LINE_MAX, BeginJob, ReadLineage, Withdraw
+from tracker_raft.fleet.protocol.staging import CheckPush, CommitStage, EndStage, RenewStage, Stage
 from tracker_raft.machine.handlers.dispatch import Call, handler
-from tracker_raft.protocol import commands as ops
 from tracker_raft.protocol.operation import Reply
+from tracker_raft.protocol.operation_list import too_early
 
 if TYPE_CHECKING:
     from tracker_raft.machine.tables import Tables
 
 
 @handler
-def check_push(op: ops.CheckPush, tables: Tables, call: Call) -> Reply:
-    if early := ops.too_early(ops.Stage.op, tables.features.version):
+def check_push(op: CheckPush, tables: Tables, call: Call) -> Reply:
+    if early := too_early(Stage.op, tables.features.version):
         raise early
     tables.namespaces.check(call.actor, (op.name,))
     version = tables.pushes.check(op, call.actor, call.now_ms).version
@@ -28,17 +29,17 @@ def check_push(op: ops.CheckPush, tables: Tables, call: Call) -> Reply:
 
 
 @handler
-def stage(op: ops.Stage, tables: Tables, call: Call) -> Reply:
+def stage(op: Stage, tables: Tables, call: Call) -> Reply:
     return tables.pushes.stage(op, call.actor, call.time_ms)
 
 
 @handler
-def renew_stage(op: ops.RenewStage, tables: Tables, call: Call) -> Reply:
+def renew_stage(op: RenewStage, tables: Tables, call: Call) -> Reply:
     return tables.pushes.renew(op, call.time_ms)
 
 
 @handler
-def commit_stage(op: ops.CommitStage, tables: Tables, call: Call) -> Reply:
+def commit_stage(op: CommitStage, tables: Tables, call: Call) -> Reply:
     done = tables.pushes.commit(op, call.actor, call.time_ms)
     if done["committed"]:
         tables.origins.forget(op.name)
@@ -46,19 +47,19 @@ def commit_stage(op: ops.CommitStage, tables: Tables, call: Call) -> Reply:
 
 
 @handler
-def end_stage(op: ops.EndStage, tables: Tables, call: Call) -> Reply:
+def end_stage(op: EndStage, tables: Tables, call: Call) -> Reply:
     return tables.pushes.end(op, call.time_ms)
 
 
 @handler
-def begin_job(op: ops.BeginJob, tables: Tables, call: Call) -> Reply:
+def begin_job(op: BeginJob, tables: Tables, call: Call) -> Reply:
     found, registry = tables.pushes.jobs.begin(op, call.time_ms), tables.registry
     seen = tables.pushed.retreats.of(op.name).as_seen(found["seen"], registry.history(op.name))
     return found | {"seen": [[*pair] for pair in seen]}
 
 
 @handler
-def read_lineage(op: ops.ReadLineage, tables: Tables, call: Call) -> Reply:
+def read_lineage(op: ReadLineage, tables: Tables, call: Call) -> Reply:
     tables.namespaces.check(call.actor, (op.name,))
     found = lineage.shown(history := tables.registry.history(op.name), op.version)
     kept = tables.placements.copies.asked(f"{op.name}@v{op.version}")
@@ -70,6 +71,6 @@ def read_lineage(op: ops.ReadLineage, tables: Tables, call: Call) -> Reply:
 
 
 @handler
-def withdraw(op: ops.Withdraw, tables: Tables, call: Call) -> Reply:
+def withdraw(op: Withdraw, tables: Tables, call: Call) -> Reply:
     tables.pushes.withdraw(op, call.time_ms)
     return {}

@@ -31,8 +31,8 @@ from peer.fleet.agent import fetches, heartbeat, plan
 from peer.fleet.agent.ownership import listening, owned
 from peer.fleet.agent_socket.connection import LocalAgent
 from peer.fleet.agent_socket.location import connect, find_socket
-from peer.fleet.store import ContentStore
 from peer.fleet.store.file_times import STORED_NS
+from peer.fleet.store.store import ContentStore
 from peer.gateways.host import HostAgent
 from peer.gateways.http import responses
 from peer.limits import DEFAULT_TUNING

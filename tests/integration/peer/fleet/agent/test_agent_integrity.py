@@ -25,8 +25,8 @@ from peer.files.store import PieceFiles
 from peer.fleet.agent.ownership import listening
 from peer.fleet.agent_socket import events
 from peer.fleet.agent_socket.location import connect
-from peer.fleet.store import ContentStore
 from peer.fleet.store.changes import Changes
+from peer.fleet.store.store import ContentStore
 from peer.transfer.announce.file_monitor import FileMonitor
 from tracker_raft.errors import Damaged, LocalError
 

@@ -14,7 +14,7 @@ from waiting import LIMIT_S, wait_until
 
 from peer import Cancelled, Peer
 from tracker_raft.errors import BadRequest, NotFound, UnknownOperation
-from tracker_raft.protocol.commands import RolloutState
+from tracker_raft.fleet.protocol.placements import RolloutState
 
 NEEDED = "publish", "lookup", "join", "leave", "renew", "peers"
 

@@ -9,9 +9,11 @@ from machine_client import MachineClient
 from store_driver import PIECE
 
 from peer.fleet.agent.guard import TrackerGuard, note_holder
-from peer.fleet.store import ContentStore
+from peer.fleet.store.store import ContentStore
 from tracker_raft.errors import LocalError, NoTracker, UnknownOperation, Unsupported
-from tracker_raft.protocol import commands
+from tracker_raft.protocol.files import Publish
+from tracker_raft.protocol.retention import Tag
+from tracker_raft.protocol.swarm import Join
 
 
 @pytest.fixture
@@ -36,8 +38,8 @@ def add(store):
 
 def add_tagged(store, client):
     content = add(store)
-    client.call(commands.Publish("m", content, PIECE, 100, PIECE))
-    client.call(commands.Tag("m", "good", 1))
+    client.call(Publish("m", content, PIECE, 100, PIECE))
+    client.call(Tag("m", "good", 1))
     return content
 
 
@@ -74,7 +76,7 @@ def test_before_version_4_the_lowest_agent_keeps_it(store, client, other, is_age
     client.refused["ranks"] = UnknownOperation("ranks")
     client.refused["release_copies"] = Unsupported("the cluster is at version 3")
     tagged = add_tagged(store, client)
-    client.call(commands.Join(other, "127.0.0.1:1", tagged, complete=True))
+    client.call(Join(other, "127.0.0.1:1", tagged, complete=True))
     if is_agent:
         client.report_agent(other, host=other)
     add(store), add(store)

@@ -20,18 +20,18 @@ from peer.fleet.agent.paths import PlacedPaths
 from peer.fleet.agent_socket import events
 from peer.fleet.fetching import host as fetching_host
 from peer.fleet.fetching.lapsed_links import RESTART_S
-from peer.fleet.store import ContentStore
 from peer.fleet.store.disk import DISK
 from peer.fleet.store.local.bindings import bindings_for
 from peer.fleet.store.local.link_history import LinkHistory
 from peer.fleet.store.local.links import Links
 from peer.fleet.store.local.location import advertised
+from peer.fleet.store.store import ContentStore
 from peer.following import looks
 from peer.following.options import FollowOptions
 from peer.tasks import Cancel
 from tracker_raft.errors import NotFound, NotTrusted, Unavailable
+from tracker_raft.fleet.protocol.copies import ready_mark
 from tracker_raft.fleet.protocol.turns import TurnStep
-from tracker_raft.protocol.commands import ready_mark
 from tracker_raft.support.system.inotify import Inotify
 
 NAME, TAG = "team/m", "team/m@stable"

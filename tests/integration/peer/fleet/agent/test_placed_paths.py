@@ -29,7 +29,6 @@ from peer.files.scan import scan
 from peer.fleet.agent import paths
 from peer.fleet.agent.wakeups import Wakeups
 from peer.fleet.fetching.host import Host as JobHost
-from peer.fleet.store import ContentStore
 from peer.fleet.store.disk import DISK, Disk
 from peer.fleet.store.inventory import Inventory
 from peer.fleet.store.local import binding_files
@@ -37,8 +36,9 @@ from peer.fleet.store.local.directory import Readers, prepare
 from peer.fleet.store.local.link_history import KEPT_MAX, LINKS
 from peer.fleet.store.local.links import link_of
 from peer.fleet.store.local.versions import VersionPaths
+from peer.fleet.store.store import ContentStore
 from tracker_raft.errors import BadRequest, LocalError, NotFound
-from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.records import FileRecord
 
 NOBODY = 65534
 CLUSTER = ["trackers"]

@@ -23,7 +23,8 @@ from waiting import LIMIT_S, bytes_at, wait_until
 from peer import Peer
 from peer.fleet.agent import agent, copy_reports, labels_file, paths, signers, tending
 from peer.fleet.agent_socket.connection import LocalAgent
-from peer.fleet.store import ContentStore, watch
+from peer.fleet.store import watch
+from peer.fleet.store.store import ContentStore
 from peer.gateways.http import worker_routes
 from peer.tasks import Cancel, Loop, Scope, path_watch
 from tracker_raft.errors import Forbidden, LocalError

@@ -16,8 +16,8 @@ from waiting import LIMIT_S, wait_until
 from peer.fleet.agent import ownership
 from peer.fleet.agent_socket import health
 from peer.fleet.agent_socket.health import Sickness, sickness_of
-from peer.fleet.store import ContentStore
 from peer.fleet.store.local.bindings import Bindings
+from peer.fleet.store.store import ContentStore
 from peer.gateways.http import health_route
 from peer.support.http_thread import HttpThread
 from peer.tasks import Scope

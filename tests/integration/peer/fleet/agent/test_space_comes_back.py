@@ -11,13 +11,13 @@ from peer.files.scan import scan
 from peer.fleet.agent.dropped import DroppedVersions
 from peer.fleet.cli.doctor import diagnose_agent
 from peer.fleet.pushing.keeping import fitting, misfit
-from peer.fleet.store import ContentStore
 from peer.fleet.store.disk import Disk
 from peer.fleet.store.local.versions import VersionPaths
 from peer.fleet.store.reserve import Reserve
+from peer.fleet.store.store import ContentStore
 from tracker_raft import TrackerClient, testing
 from tracker_raft.errors import LocalError
-from tracker_raft.protocol.commands import RetentionOf
+from tracker_raft.protocol.retention import RetentionOf
 
 
 def add(store, name="m", *, is_assigned=False):

@@ -14,12 +14,12 @@ from peer.cli.group import main
 from peer.cli.uninstalling import command, survey
 from peer.files import removal
 from peer.fleet.agent.process import Unit, unit_of
-from peer.fleet.store import ContentStore
 from peer.fleet.store.disk import DISK
 from peer.fleet.store.file_times import STORED_NS
 from peer.fleet.store.local.directory import Readers, prepare
 from peer.fleet.store.local.links import Links
 from peer.fleet.store.local.places import Kind, record
+from peer.fleet.store.store import ContentStore
 from tracker_raft.identity import mounted
 
 ID = "ab" * 32

@@ -17,7 +17,8 @@ from waiting import wait_until
 
 from peer import Cancelled, Peer
 from peer.fleet.fetching import early_copy, through_agent
-from peer.fleet.store import ContentStore, copying
+from peer.fleet.store import copying
+from peer.fleet.store.store import ContentStore
 from tracker_raft.errors import LocalError
 
 FILES = {"a": b"first", "b": b"second", "equal": b"first", "empty": b""}

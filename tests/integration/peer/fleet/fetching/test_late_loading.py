@@ -7,7 +7,7 @@ import sys
 import pytest
 from fleet.content_store_driver import put, random_file
 
-from peer.fleet.store import ContentStore
+from peer.fleet.store.store import ContentStore
 
 pytestmark = pytest.mark.full
 

@@ -14,8 +14,8 @@ from waiting import LIMIT_S
 
 from peer import Peer
 from peer.files.scan import scan
-from peer.fleet.store import ContentStore
 from peer.fleet.store.local.location import advertised
+from peer.fleet.store.store import ContentStore
 
 pytestmark = pytest.mark.full
 

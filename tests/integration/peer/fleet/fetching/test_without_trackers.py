@@ -27,12 +27,12 @@ from peer.fetching import hedged, resolver, short_ids
 from peer.fleet.agent_socket import location as agent_location
 from peer.fleet.agent_socket import silence
 from peer.fleet.agent_socket.connection import AgentFailed, AgentSilent, LocalAgent
-from peer.fleet.store import ContentStore
 from peer.fleet.store.local.bindings import ARRIVAL_S, Bindings
 from peer.fleet.store.local.location import advertised
+from peer.fleet.store.store import ContentStore
 from peer.reading.checked_file import PublishedFile
-from tracker_raft.client import TrackerClient
-from tracker_raft.cluster import Cluster
+from tracker_raft.client.tracker_client import TrackerClient
+from tracker_raft.cluster.local import Cluster
 from tracker_raft.errors import (
     BadRequest,
     Damaged,
@@ -45,7 +45,7 @@ from tracker_raft.errors import (
 )
 from tracker_raft.identity.credentials import DIRECTORY
 from tracker_raft.identity.principal import AccessRole
-from tracker_raft.protocol.commands import FileRecord
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.system.cancel import Cancel
 
 

@@ -13,7 +13,7 @@ import pytest
 from fleet.content_store_driver import check_store, put, random_file
 from fleet.store_copies import copy_to
 
-from peer.fleet.store import ContentStore
+from peer.fleet.store.store import ContentStore
 
 MIB = 1 << 20
 IMAGE_BYTES = 400 * MIB

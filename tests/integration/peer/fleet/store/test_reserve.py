@@ -15,10 +15,11 @@ from machine_client import MachineClient
 from peer_world import QUICK
 
 from peer import Peer
-from peer.fleet.store import ContentStore, disk, room
+from peer.fleet.store import disk, room
 from peer.fleet.store.reserve import DEFAULT_RESERVE, Reserve, reserve_of
 from peer.fleet.store.reserve_watch import LOOK_S, RETRY_MAX_S, ReserveWatch
 from peer.fleet.store.room import NoRoom
+from peer.fleet.store.store import ContentStore
 from peer.transfer.upload import borrowers
 from tracker_raft.errors import BadRequest, Unavailable
 

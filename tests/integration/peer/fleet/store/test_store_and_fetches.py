@@ -19,14 +19,14 @@ from store_driver import make_tree
 
 from peer.files import failpoints
 from peer.files.scan import scan
-from peer.fleet.store import ContentStore
+from peer.fleet.store.store import ContentStore
 from peer.transfer.download.downloader import DownloadOptions
 
 TURNOVER = """
 import sys
 from pathlib import Path
 from fleet.content_store_driver import put
-from peer.fleet.store import ContentStore
+from peer.fleet.store.store import ContentStore
 from peer.files.scan import scan
 top = Path(sys.argv[1])
 store = ContentStore(top / "store", limit_bytes=100_000)

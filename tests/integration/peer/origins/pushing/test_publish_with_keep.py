@@ -14,7 +14,7 @@ from peer.origins import api as publishing
 from peer.origins import cli as origins
 from peer.origins.pushing import urls
 from tracker_raft.errors import LocalError, TooFewHosts, UnknownOperation, Unsupported
-from tracker_raft.protocol.commands import RetentionOf
+from tracker_raft.protocol.retention import RetentionOf
 from tracker_raft.versions import NEWEST
 
 pytestmark = pytest.mark.full

@@ -28,7 +28,7 @@ from peer.transfer.swarm import budget
 from tracker_raft.config import Address
 from tracker_raft.errors import NotFound
 from tracker_raft.protocol import wire
-from tracker_raft.protocol.commands import token_for
+from tracker_raft.protocol.swarm import token_for
 
 MIB = 1024 * 1024
 

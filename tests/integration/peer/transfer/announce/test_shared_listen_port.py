@@ -10,7 +10,7 @@ import pytest
 from peer import Peer
 from peer.transfer.announce.place import parse_bind
 from peer.transfer.announce.service import SHARED_PORTS
-from tracker_raft.cluster import Cluster
+from tracker_raft.cluster.local import Cluster
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest, LocalError
 

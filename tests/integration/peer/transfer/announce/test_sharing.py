@@ -17,7 +17,7 @@ from peer import Peer
 from peer.files import scan
 from peer.transfer.announce import publishing
 from tracker_raft.errors import BadRequest, Conflict, NotFound
-from tracker_raft.protocol.commands import BATCH_FILES_MAX
+from tracker_raft.protocol.batches import BATCH_FILES_MAX
 
 
 @pytest.fixture

@@ -26,7 +26,7 @@ from peer.transfer.swarm.lending import Loan
 from peer.transfer.swarm.peer_selection import AnsweringFirst, Candidate, UcbSelection
 from peer.transfer.upload.seeder import Seeder
 from tracker_raft.errors import Busy
-from tracker_raft.protocol.commands import PeerRecord
+from tracker_raft.protocol.records import PeerRecord
 
 LIMITS = PeerLimits()
 

@@ -15,7 +15,7 @@ from peer.transfer.protocol.messages import GetManifest
 from peer.transfer.upload.connection import UploadConnection
 from tracker_raft.errors import NotFound
 from tracker_raft.protocol import wire
-from tracker_raft.protocol.commands import Operation
+from tracker_raft.protocol.operation import Operation
 
 Sends = list[list[str]]
 

@@ -33,7 +33,7 @@ from peer.transfer.swarm.known_peers import EXCHANGED_PEERS_MAX, KNOWN_PEERS_MAX
 from peer.transfer.upload.announcements import Announcements
 from peer.transfer.upload.seeder import Seeder
 from tracker_raft.errors import BadRequest, NotFound
-from tracker_raft.protocol.commands import PeerRecord
+from tracker_raft.protocol.records import PeerRecord
 
 ASKS_ONCE = dataclasses.replace(QUICK, ask_interval_s=3600.0)
 

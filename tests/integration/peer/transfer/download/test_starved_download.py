@@ -11,7 +11,7 @@ from peer.transfer.download.connections import DownloadConnections
 from peer.transfer.download.downloader import MANY_KNOWN, TICK_S
 from peer.transfer.swarm.budget import Budget
 from peer.transfer.swarm.scheduler import Swarm
-from tracker_raft.protocol.commands import PeerRecord
+from tracker_raft.protocol.records import PeerRecord
 
 
 @pytest.fixture

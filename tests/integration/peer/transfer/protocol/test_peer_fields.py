@@ -20,7 +20,7 @@ from peer.transfer.protocol.messages import BY_OPERATION, Have
 from peer.transfer.upload.connection import UploadConnection
 from tracker_raft.errors import BadRequest, P2PError
 from tracker_raft.protocol import wire
-from tracker_raft.protocol.commands import Operation
+from tracker_raft.protocol.operation import Operation
 
 HOSTILE: list[Any] = [
     None, False, 0, -1, 2**63, "", "x" * 60_000, [], [1], {}, {"a": 1}, "a\0b", "a\x1b[2J",

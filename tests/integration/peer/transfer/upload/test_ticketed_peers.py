@@ -36,7 +36,7 @@ from tracker_raft.config import Address
 from tracker_raft.identity.credentials import Credentials
 from tracker_raft.identity.principal import AccessRole
 from tracker_raft.identity.tickets import LIFE_S, RENEW_S, TicketSigner
-from tracker_raft.protocol.commands import PeerRecord
+from tracker_raft.protocol.records import PeerRecord
 
 MIB = 1024 * 1024
 

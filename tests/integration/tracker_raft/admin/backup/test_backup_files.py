@@ -10,9 +10,9 @@ from machine_driver import Driver, publish
 
 from tracker_raft.admin.backup.restore import read_backup, restore_cluster, restore_node
 from tracker_raft.errors import BadRequest, Damaged, LocalError, Unsupported
-from tracker_raft.machine import TrackerMachine
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.protocol.backup_format import BackupHead
-from tracker_raft.protocol.commands import Lookup
+from tracker_raft.protocol.files import Lookup
 from tracker_raft.raft.log.directory import Directory
 from tracker_raft.raft.snapshot import file
 

@@ -15,7 +15,7 @@ from tracker_raft.admin.backup.authorities import (
 )
 from tracker_raft.errors import Conflict, Damaged, LocalError, NotFound, Unsupported
 from tracker_raft.identity.issuer import found_identity
-from tracker_raft.machine import TrackerMachine
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.protocol.access import RenewKey
 from tracker_raft.protocol.backup_format import BackupHead
 

@@ -26,7 +26,7 @@ from peer import Peer
 from tracker_raft.admin.backup.take import take_backup
 from tracker_raft.admin.monitoring.metrics import table
 from tracker_raft.admin.monitoring.site import FOLLOWERS_MAX
-from tracker_raft.cluster import Cluster
+from tracker_raft.cluster.local import Cluster
 from tracker_raft.errors import NoLeader, OutcomeUnknown
 from tracker_raft.fleet.monitoring.metrics import fleet_metrics
 from tracker_raft.identity.authority import SERVER_NAME

@@ -32,7 +32,7 @@ from tracker_raft.identity import authority, credentials
 from tracker_raft.identity.credentials import Credentials
 from tracker_raft.identity.issuer import Issuer
 from tracker_raft.identity.principal import AccessRole
-from tracker_raft.protocol import commands
+from tracker_raft.protocol.access import RenewCertificate
 
 pytestmark = pytest.mark.full
 
@@ -169,13 +169,13 @@ def test_a_certificate_is_renewed_for_its_own_key_until_it_is_revoked(
         for one in (ann, bob)
     ]
     with patient_client(ann.trackers(), identity=ann) as client:
-        renewed = client.call(commands.RenewCertificate(requests[0])).body["certificate"]
+        renewed = client.call(RenewCertificate(requests[0])).body["certificate"]
         assert renewed.splitlines()[0].decode() == ann.principal.uri
         with pytest.raises(BadRequest, match="for another key"):
-            client.call(commands.RenewCertificate(requests[1]))
+            client.call(RenewCertificate(requests[1]))
         host.operator.revoke(ann.principal.key)
         with pytest.raises(P2PError):
-            client.call(commands.RenewCertificate(requests[0]))
+            client.call(RenewCertificate(requests[0]))
     with (
         pytest.raises(Forbidden, match="revoked"),
         patient_client(ann.trackers(), identity=ann) as client,

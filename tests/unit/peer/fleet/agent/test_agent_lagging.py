@@ -9,7 +9,7 @@ from in_memory import tmp_path as tmp_path
 from virtual_runner import Pending
 
 from peer.fleet.agent.reconciler import SOURCELESS_S
-from peer.fleet.store import ContentStore
+from peer.fleet.store.store import ContentStore
 from peer.following.lagging import Course, Seen, next_course
 from peer.transfer.download.downloader import Cancelled
 from tracker_raft.errors import LocalError, NotTrusted

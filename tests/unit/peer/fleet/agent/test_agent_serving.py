@@ -6,7 +6,7 @@ from fleet.content_store_driver import put, random_file
 
 from peer.fleet.agent.serving import StoreServing
 from peer.fleet.agent.wakeups import Wakeups
-from peer.fleet.store import ContentStore
+from peer.fleet.store.store import ContentStore
 from peer.tasks import Scope
 from tracker_raft.errors import NoTracker
 from tracker_raft.support.system.cancel import interrupting

@@ -14,7 +14,7 @@ from peer.fleet.agent.servers import Server
 from peer.fleet.agent.switch_commands import Terms
 from peer.fleet.agent.worker import Worker
 from peer.tasks import Loop
-from tracker_raft.protocol.commands import ReportCopies
+from tracker_raft.fleet.protocol.copies import ReportCopies
 
 
 @pytest.fixture

@@ -12,7 +12,8 @@ from peer.fleet.agent import copy_reports, reconciler
 from peer.fleet.agent.paths import PlacedPaths
 from peer.fleet.agent.plan import Action, Task
 from peer.fleet.store import inventory
-from peer.tasks import Loop, PathWatch
+from peer.tasks import Loop
+from peer.tasks.path_watch import PathWatch
 
 NAMES = 8
 

@@ -10,7 +10,7 @@ from peer.files.scan import scan
 from peer.fleet.agent import transfers
 from peer.fleet.agent.drafts import UnfinishedReads, adopt_draft
 from peer.fleet.agent.fetches import ContentFetch
-from peer.fleet.store import ContentStore
+from peer.fleet.store.store import ContentStore
 from peer.tasks import Cancel
 
 DRAFT, NAME = bytes(range(32)), "models/a"

@@ -12,10 +12,10 @@ from fleet.content_store_driver import put, random_file, stored_files
 
 from peer.cli.group import main
 from peer.files.scan import scan
-from peer.fleet.store import ContentStore
 from peer.fleet.store.local.bindings import Bindings
 from peer.fleet.store.local.versions import VersionPaths
-from tracker_raft.protocol.commands import FileRecord
+from peer.fleet.store.store import ContentStore
+from tracker_raft.protocol.records import FileRecord
 
 Run = Callable[..., Result]
 

@@ -9,7 +9,7 @@ from fleet.store_copies import copy_to
 from machine_client import MachineClient
 
 from peer import Peer
-from peer.fleet.store import ContentStore
+from peer.fleet.store.store import ContentStore
 from peer.node import agent_and_store_of, fetcher_of
 from peer.reading.reader import Reader
 

@@ -14,8 +14,8 @@ from waiting import LIMIT_S, wait_until
 from peer.content.manifest import content_id
 from peer.fleet.pushing import left_base
 from peer.fleet.pushing.left_base import LeftBase
-from peer.fleet.store import ContentStore
 from peer.fleet.store.layout import StoreLayout
+from peer.fleet.store.store import ContentStore
 
 
 class Trainer:

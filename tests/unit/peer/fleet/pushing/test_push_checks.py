@@ -6,8 +6,8 @@ import pytest
 
 from peer.files.listing import walk
 from peer.fleet.pushing import NotPushed, Push, PushRequest, checks, run
-from tracker_raft.client import AgentRecord, Rollout, RolloutHost
 from tracker_raft.errors import LocalError, NoTracker
+from tracker_raft.fleet.client.results import AgentRecord, Rollout, RolloutHost
 from tracker_raft.fleet.protocol.agents import AgentState
 from tracker_raft.fleet.protocol.placements import RolloutState
 

@@ -4,9 +4,9 @@ import pytest
 
 from peer.fleet.pushing import decisions
 from peer.fleet.pushing.decisions import Step, Waiting, too_few, too_small
-from tracker_raft.client import AgentRecord, RolloutHost
 from tracker_raft.client.trust.decision import UNTRUSTED
 from tracker_raft.fleet.client.calls.copies import VersionCopies
+from tracker_raft.fleet.client.results import AgentRecord, RolloutHost
 from tracker_raft.fleet.protocol.agents import AgentState
 from tracker_raft.fleet.protocol.placements import RolloutState
 

@@ -18,9 +18,10 @@ from peer.content.manifest import content_id
 from peer.files.scan import scan
 from peer.fleet.agent.fetches import ContentFetch
 from peer.fleet.agent.transfers import PeerTransfers
-from peer.fleet.store import ContentStore, bases, copying, reserve
+from peer.fleet.store import bases, copying, reserve
 from peer.fleet.store.disk import Disk
 from peer.fleet.store.reserve import Reserve
+from peer.fleet.store.store import ContentStore
 from peer.tasks import Cancel
 from peer.transfer.delta.base import Base
 from tracker_raft.errors import Damaged, LocalError

@@ -15,9 +15,9 @@ from store_driver import PIECE, fill, listing, make_tree, store_for
 
 from peer.content.manifest import content_id
 from peer.files.scan import scan
-from peer.fleet.store import ContentStore
 from peer.fleet.store.disk import Disk
 from peer.fleet.store.layout import ContentDirectory
+from peer.fleet.store.store import ContentStore
 from tracker_raft.errors import LocalError, NotFound
 
 

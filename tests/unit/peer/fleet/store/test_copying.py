@@ -13,7 +13,8 @@ from fleet.store_copies import copy_to
 from store_driver import PIECE, listing, make_tree
 
 from peer.files.scan import scan
-from peer.fleet.store import ContentStore, copying
+from peer.fleet.store import copying
+from peer.fleet.store.store import ContentStore
 from peer.reading import checked_file
 from tracker_raft.errors import LocalError, NotFound
 

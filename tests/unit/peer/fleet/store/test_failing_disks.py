@@ -12,7 +12,8 @@ from fleet.store_copies import copy_to
 from in_memory import tmp_path as tmp_path
 from store_driver import PIECE, make_tree
 
-from peer.fleet.store import ContentStore, integrity
+from peer.fleet.store import integrity
+from peer.fleet.store.store import ContentStore
 from tracker_raft.errors import LocalError
 
 CUTS = ["none", "names", "empty"]

@@ -9,10 +9,10 @@ from fleet.store_copies import copy_to
 from store_driver import PIECE
 
 from peer.files.scan import scan
-from peer.fleet.store import ContentStore
 from peer.fleet.store.disk import Disk
 from peer.fleet.store.file_times import SECOND_NS, STORED_NS, date_after
 from peer.fleet.store.local.versions import VersionPaths
+from peer.fleet.store.store import ContentStore
 from peer.reading.checked_file import PublishedFile
 
 NOW_S = 1_700_000_000

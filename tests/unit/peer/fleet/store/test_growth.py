@@ -8,9 +8,9 @@ from fleet.faulty_disk import FaultyDisk
 from fleet.store_copies import copy_to
 
 from peer.content.manifest import content_id
-from peer.fleet.store import ContentStore
 from peer.fleet.store.files import file_keys
 from peer.fleet.store.layout import StoreLayout
+from peer.fleet.store.store import ContentStore
 
 SIZE = 100
 

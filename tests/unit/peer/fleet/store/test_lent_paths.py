@@ -8,10 +8,11 @@ import pytest
 
 from peer.content.manifest import content_id
 from peer.files.scan import scan
-from peer.fleet.store import ContentStore, lending
+from peer.fleet.store import lending
 from peer.fleet.store.disk import Disk
 from peer.fleet.store.local.versions import VersionPaths
 from peer.fleet.store.refusal import NoRoom
+from peer.fleet.store.store import ContentStore
 
 
 def fail(*_, **__):

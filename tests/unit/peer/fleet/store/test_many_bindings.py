@@ -2,9 +2,10 @@
 
 import pytest
 
-from peer.fleet.store import ContentStore
 from peer.fleet.store.local import bindings
-from tracker_raft.protocol.commands import ContentId, FileRecord
+from peer.fleet.store.store import ContentStore
+from tracker_raft.protocol.fields import ContentId
+from tracker_raft.protocol.records import FileRecord
 
 
 @pytest.mark.full

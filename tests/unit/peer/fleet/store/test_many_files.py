@@ -10,8 +10,9 @@ from store_driver import fill, store_for
 
 from peer.content.manifest import content_id
 from peer.files.scan import scan
-from peer.fleet.store import ContentStore, copying, inventory, layout, room
+from peer.fleet.store import copying, inventory, layout, room
 from peer.fleet.store.copying import copy_out
+from peer.fleet.store.store import ContentStore
 from tracker_raft.errors import Damaged, LocalError
 
 

@@ -9,8 +9,8 @@ from fleet.content_store_driver import check_store, put, random_file, rot
 from store_driver import PIECE, fill, store_for
 
 from peer.files.scan import scan
-from peer.fleet.store import ContentStore
 from peer.fleet.store.room import Stays
+from peer.fleet.store.store import ContentStore
 from tracker_raft.errors import LocalError
 
 

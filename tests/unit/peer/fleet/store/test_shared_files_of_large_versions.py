@@ -7,7 +7,8 @@ import pytest
 
 from peer.content.manifest import content_id
 from peer.files.scan import scan
-from peer.fleet.store import ContentStore, arrivals
+from peer.fleet.store import arrivals
+from peer.fleet.store.store import ContentStore
 
 
 @pytest.mark.parametrize(

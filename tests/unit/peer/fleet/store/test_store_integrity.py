@@ -14,7 +14,8 @@ from store_driver import PIECE, listing, make_tree
 
 from peer.content.manifest import content_id
 from peer.files.scan import scan
-from peer.fleet.store import ContentStore, copying
+from peer.fleet.store import copying
+from peer.fleet.store.store import ContentStore
 from peer.reading import checked_file
 from tracker_raft.errors import Damaged, LocalError
 

@@ -10,8 +10,10 @@ from fleet.faulty_disk import FaultyDisk
 from store_driver import PIECE
 from waiting import wait_until
 
-from peer.fleet.store import ContentStore, StoredContent, Upkeep, upkeep
-from peer.fleet.store.upkeep import next_to_verify
+from peer.fleet.store import upkeep
+from peer.fleet.store.inventory import StoredContent
+from peer.fleet.store.store import ContentStore
+from peer.fleet.store.upkeep import Upkeep, next_to_verify
 
 
 def stored(name: str, verified_s: float) -> StoredContent:

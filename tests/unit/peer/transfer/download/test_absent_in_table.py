@@ -14,7 +14,7 @@ from peer.transfer.swarm.budget import ANSWER_S, CONNECT_S
 from peer.transfer.swarm.lending import Loan, LoanState
 from peer.transfer.swarm.peer_selection import UcbSelection, layered
 from peer.transfer.swarm.scheduler import Swarm
-from tracker_raft.protocol.commands import PeerRecord
+from tracker_raft.protocol.records import PeerRecord
 
 LATER_S = 100.0
 DEAD = [PeerRecord(f"dead{n}", f"10.0.1.{n}:1", True) for n in range(30)]

@@ -12,7 +12,7 @@ from peer.transfer.download.pipeline import DownloadConnection, _Pending
 from peer.transfer.protocol import messages
 from peer.transfer.swarm.scheduler import Swarm
 from tracker_raft.protocol import wire
-from tracker_raft.protocol.commands import PeerRecord
+from tracker_raft.protocol.records import PeerRecord
 
 CONTENT = b"c" * 32
 PIECES = PieceMap([40 * 1024], 1024)

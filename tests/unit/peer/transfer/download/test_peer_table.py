@@ -14,7 +14,7 @@ from peer.transfer.swarm.lending import Loan, LoanState
 from peer.transfer.swarm.peer_selection import UcbSelection, layered
 from peer.transfer.swarm.places import FEW_PEERS
 from peer.transfer.swarm.scheduler import Swarm
-from tracker_raft.protocol.commands import PeerRecord
+from tracker_raft.protocol.records import PeerRecord
 
 
 class Dialled:

@@ -18,7 +18,8 @@ from peer.files.destination import asked_name, place_for
 from peer.transfer.announce.lease import PeerLease
 from peer.transfer.protocol.replies import checked_peers, checked_record
 from tracker_raft.errors import BadRequest, NotFound, Unavailable
-from tracker_raft.protocol.commands import ContentId, FileRecord, PeerRecord
+from tracker_raft.protocol.fields import ContentId
+from tracker_raft.protocol.records import FileRecord, PeerRecord
 
 CONTENT = hashlib.sha256(b"x").digest()
 RECORD = FileRecord("models/a", 3, CONTENT, 18, 100, PIECE)

@@ -21,7 +21,7 @@ from peer.transfer.swarm.known_peers import KNOWN_PEERS_MAX, KnownPeers
 from peer.transfer.swarm.peer_selection import Candidate
 from peer.transfer.swarm.rates import Rate, run_bytes
 from peer.transfer.upload.slots import Slots
-from tracker_raft.protocol.commands import PeerRecord
+from tracker_raft.protocol.records import PeerRecord
 
 NOW_S = 1000.0
 

@@ -1,7 +1,7 @@
 """The rules of :mod:`peer.transfer.swarm.zone_order`, by their names."""
 
 from peer.transfer.swarm.zone_order import NO_SELECTION, ZoneOrder, selection_of
-from tracker_raft.protocol.commands import PeerRecord
+from tracker_raft.protocol.records import PeerRecord
 
 
 def records(*peers, zone="a", complete=False):

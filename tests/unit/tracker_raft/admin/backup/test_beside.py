@@ -7,7 +7,7 @@ import pytest
 from tracker_raft.admin.backup import beside
 from tracker_raft.admin.backup.authorities import authorities_in, write_authorities
 from tracker_raft.identity.issuer import found_identity
-from tracker_raft.machine import TrackerMachine
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.protocol.backup_format import BackupHead
 
 EARLY, LATE = "2026-01-01T00:00:00+00:00", "2026-02-01T00:00:00+00:00"

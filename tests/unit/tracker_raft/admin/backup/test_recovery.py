@@ -10,8 +10,8 @@ from machine_driver import publish
 
 from tracker_raft.admin.backup.recover import Recovery
 from tracker_raft.errors import Damaged, Unsupported
-from tracker_raft.protocol.commands import Lookup
 from tracker_raft.protocol.entries import pack_entry, pack_operation
+from tracker_raft.protocol.files import Lookup
 from tracker_raft.raft.log.directory import Directory
 from tracker_raft.raft.log.segments import Identity
 from tracker_raft.raft.startup.load import recover

@@ -5,9 +5,10 @@ from __future__ import annotations
 import click
 import pytest
 
-from tracker_raft.client import AgentRecord, KeyState
+from tracker_raft.client.results import KeyState
 from tracker_raft.errors import LocalError
 from tracker_raft.fleet.cli.host_keys import HostKeys
+from tracker_raft.fleet.client.results import AgentRecord
 from tracker_raft.fleet.protocol.agents import AgentState
 
 A, B = "a" * 64, "b" * 64

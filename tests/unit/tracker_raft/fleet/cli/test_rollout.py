@@ -7,7 +7,6 @@ from types import SimpleNamespace
 
 import pytest
 
-from tracker_raft.client import Rollout, RolloutHost, SwitchFailure
 from tracker_raft.fleet.cli.rollout import (
     frame,
     naming_stragglers,
@@ -16,8 +15,11 @@ from tracker_raft.fleet.cli.rollout import (
     warn_of_uncounted,
 )
 from tracker_raft.fleet.client.old_failures import FREED_S, RETRIED_S
+from tracker_raft.fleet.client.results import Rollout, RolloutHost, SwitchFailure
 from tracker_raft.fleet.client.rollout_wait import Wait
-from tracker_raft.protocol.commands import FileRecord, RolloutState, SwitchState
+from tracker_raft.fleet.protocol.placements import RolloutState
+from tracker_raft.fleet.protocol.turns import SwitchState
+from tracker_raft.protocol.records import FileRecord
 
 FILE = FileRecord("models/a", 7, bytes(32), 12_400_000_000, 100, 1 << 20)
 HAS, FETCHING, WAITING, FAILED, GONE = (

@@ -11,7 +11,7 @@ from tracker_raft import RolloutFailed
 from tracker_raft.fleet.client import rollout_pages, waiting
 from tracker_raft.fleet.client.calls import placements
 from tracker_raft.fleet.protocol.assignment_changes import without_known
-from tracker_raft.protocol.commands import ReadRollout
+from tracker_raft.fleet.protocol.placements import ReadRollout
 from tracker_raft.versions import NEWEST
 
 

@@ -10,7 +10,7 @@ import pytest
 from advice import follow, runbook, typed
 from machine_client import MachineClient
 
-from tracker_raft import RolloutFailed, TurnStep, WaitFailure
+from tracker_raft import RolloutFailed, WaitFailure
 from tracker_raft.cli import top
 from tracker_raft.fleet.client.verdict import judge
 from tracker_raft.fleet.client.waiting import Waiter
@@ -18,7 +18,8 @@ from tracker_raft.fleet.doctor.rollouts import check_rollouts
 from tracker_raft.fleet.monitoring.hosts import PlacedHosts
 from tracker_raft.fleet.monitoring.summary import describe, judge_fleet
 from tracker_raft.fleet.protocol.copies import ReportCopies, ready_mark
-from tracker_raft.protocol import commands
+from tracker_raft.fleet.protocol.rollouts import ReportSwitch
+from tracker_raft.fleet.protocol.turns import TurnStep
 
 NAME, LEASE_S = "m@stable", 30
 
@@ -63,7 +64,7 @@ class Fleet(MachineClient):
             self.runs[host] = file.version
         about = host, 1, self.name, file.version, bytes(file.content), step, message
         more = {"down": step is TurnStep.FAILED or host == "d", "no_command": host == "c"}
-        return self.call(commands.ReportSwitch(*about, runs=self.runs[host], **more))
+        return self.call(ReportSwitch(*about, runs=self.runs[host], **more))
 
     def switch(self, hosts):
         file = self.lookup(self.name)

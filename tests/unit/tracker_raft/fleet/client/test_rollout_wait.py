@@ -9,14 +9,14 @@ from types import SimpleNamespace
 import pytest
 
 from tracker_raft import BadRequest, ClientConfig, FailureCode, NoLeader, NoTracker, RolloutFailed
-from tracker_raft.client import Rollout, RolloutHost
 from tracker_raft.fleet.client.calls.placements import PlacementCalls
 from tracker_raft.fleet.client.old_failures import ADMITTED_S, FREED_S, RETRIED_S
-from tracker_raft.fleet.client.results import SwitchFailure
+from tracker_raft.fleet.client.results import Rollout, RolloutHost, SwitchFailure
 from tracker_raft.fleet.client.rollout_wait import Wait
 from tracker_raft.fleet.client.waiting import OUTAGE_S, Waiter
+from tracker_raft.fleet.protocol.placements import RolloutState
 from tracker_raft.fleet.protocol.turns import SwitchState
-from tracker_raft.protocol.commands import FileRecord, RolloutState
+from tracker_raft.protocol.records import FileRecord
 
 FILE = FileRecord("m", 7, bytes(32), 10, 100, 1 << 20)
 HAS = RolloutHost("p", "a", RolloutState.HAS, 100)

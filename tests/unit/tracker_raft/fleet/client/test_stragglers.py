@@ -3,7 +3,7 @@
 import pytest
 
 from tracker_raft import ContentId, FileRecord
-from tracker_raft.client import Rollout, RolloutHost
+from tracker_raft.fleet.client.results import Rollout, RolloutHost
 from tracker_raft.fleet.client.stragglers import Stragglers
 from tracker_raft.fleet.protocol.placements import RolloutState
 from tracker_raft.fleet.protocol.turns import SwitchState

@@ -7,13 +7,17 @@ from types import SimpleNamespace
 import pytest
 from machine_driver import Driver, content, publish
 
-from tracker_raft import RolloutState, Switches, SwitchFailure, SwitchState, Turn, TurnStep
+from tracker_raft import RolloutState, Switches, SwitchFailure, SwitchState
 from tracker_raft.errors import Unsupported
 from tracker_raft.fleet.client.calls.copies import CopyCalls
 from tracker_raft.fleet.client.calls.placements import PlacementCalls
 from tracker_raft.fleet.client.calls.turns import TurnCalls
+from tracker_raft.fleet.client.results import Turn
 from tracker_raft.fleet.client.shortfalls import Shortfall, shortfalls
-from tracker_raft.protocol import commands
+from tracker_raft.fleet.protocol.copies import ReportCopies
+from tracker_raft.fleet.protocol.turns import TurnStep
+from tracker_raft.protocol import operation_list
+from tracker_raft.protocol.operation_list import READS
 
 
 class Client(PlacementCalls, TurnCalls, CopyCalls):
@@ -28,8 +32,8 @@ class Client(PlacementCalls, TurnCalls, CopyCalls):
 
     def call(self, operation, deadline_s=None):
         if operation.op in self.unknown:
-            raise commands.unknown(operation.op)
-        is_read = type(operation) in commands.READS
+            raise operation_list.unknown(operation.op)
+        is_read = type(operation) in READS
         body = self.driver.query(operation) if is_read else self.driver.ok(operation.to_wire())
         return SimpleNamespace(body=body, endpoint="here")
 
@@ -82,7 +86,7 @@ def test_a_host_that_waits_for_its_turn_or_has_failed_lacks_no_copy():
     """Broken: during a rollout, 'doctor' asks for more agents or more room."""
     client = Client()
     for peer in "ab":
-        client.call(commands.ReportCopies(peer, 1, room_bytes=10**9))
+        client.call(ReportCopies(peer, 1, room_bytes=10**9))
     client.place("m", copies=2, at_once=1)
     assert client.say("a", TurnStep.ASK).granted
     assert shortfalls(client) == [Shortfall("m", 1, 2, 1)]

@@ -15,7 +15,9 @@ from tracker_raft.fleet.doctor.rollouts import (
     choose_references,
     diagnose_rollouts,
 )
-from tracker_raft.protocol.commands import FileRecord, RolloutState, SwitchState
+from tracker_raft.fleet.protocol.placements import RolloutState
+from tracker_raft.fleet.protocol.turns import SwitchState
+from tracker_raft.protocol.records import FileRecord
 
 FILE = FileRecord("a b;c", 3, bytes(32), 10, 100, 1 << 20)
 

@@ -4,13 +4,16 @@ import pytest
 from fleet.rollout_driver import BARE, NAME, Hosts
 
 from tracker_raft.fleet.machine.copies.conditions import AWAY_MS
+from tracker_raft.fleet.protocol.copies import Drain
+from tracker_raft.fleet.protocol.placements import EndPlacement
 from tracker_raft.fleet.protocol.releases import RELEASES_KEPT
-from tracker_raft.protocol import commands as ops
+from tracker_raft.fleet.protocol.rollouts import ReportRunning
+from tracker_raft.protocol.retention import SetOwnRetention
 
 
 def says(hosts, peer, presence, **more):
     runs = hosts.running.get(peer, 0)
-    hosts.ok(ops.ReportRunning(peer, hosts.runs[peer], NAME, runs, presence=presence, **more))
+    hosts.ok(ReportRunning(peer, hosts.runs[peer], NAME, runs, presence=presence, **more))
 
 
 def joins(hosts, peer):
@@ -158,7 +161,7 @@ def test_a_lost_host_stops_counting_when_it_leaves_the_service(end):
     if end == "relabel":
         hosts.register("a")
     else:
-        hosts.ok(ops.Drain("host-a") if end == "drain" else ops.EndPlacement(NAME, "pool=a"))
+        hosts.ok(Drain("host-a") if end == "drain" else EndPlacement(NAME, "pool=a"))
     assert hosts.asks("b")
 
 
@@ -219,7 +222,7 @@ def test_an_agent_that_keeps_dying_before_it_asks_again_loses_its_turn():
 def test_a_soak_outlasts_its_placement_and_a_restore():
     hosts = Hosts("a", version=10)
     hosts.place(on="pool=old", soak_ms=0)
-    hosts.ok(ops.EndPlacement(NAME, "pool=old"))
+    hosts.ok(EndPlacement(NAME, "pool=old"))
     hosts.restore_backup()
     assert hosts.rollout()["soak_ms"] == 0
     assert "soak_ms" not in hosts.place(at_once=1)["placement"]
@@ -253,7 +256,7 @@ def test_an_upgrade_takes_no_old_server_for_a_replacement(version):
 def test_the_last_proved_version_outlasts_untested_releases_for_a_while(version, untested, stays):
     hosts = Hosts("a", version=version)
     says(hosts, "a", "", no_command=True)
-    hosts.ok(ops.SetOwnRetention(BARE, 1))
+    hosts.ok(SetOwnRetention(BARE, 1))
     for number in range(5, 5 + untested):
         hosts.publish(str(number))
         hosts.tag(number)

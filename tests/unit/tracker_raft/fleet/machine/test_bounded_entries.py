@@ -16,8 +16,12 @@ from tracker_raft.fleet.machine.copies.conditions import AWAY_MS
 from tracker_raft.fleet.machine.rollouts import slices
 from tracker_raft.fleet.machine.rollouts.review import Review
 from tracker_raft.fleet.machine.rollouts.stored import StoredRows
-from tracker_raft.machine import TrackerMachine
-from tracker_raft.protocol import commands as ops
+from tracker_raft.fleet.protocol.agents import ReportAgent
+from tracker_raft.fleet.protocol.copies import Drain, KeepVersion, ReportCopies
+from tracker_raft.fleet.protocol.placements import AddPlacement, EndPlacement
+from tracker_raft.fleet.protocol.rollouts import ReportRunning
+from tracker_raft.fleet.protocol.turns import ReadSwitches, RetryRollout
+from tracker_raft.machine.tracker_machine import TrackerMachine
 
 SIZES = 20, 60
 
@@ -86,7 +90,7 @@ def release_state(hosts):
 
 
 def lose_all(hosts):
-    hosts.together(*(ops.ReportAgent(o, f"host-{o}", lease_ms=1_000) for o in hosts.runs))
+    hosts.together(*(ReportAgent(o, f"host-{o}", lease_ms=1_000) for o in hosts.runs))
     hosts.wait(1_000)
 
 
@@ -94,11 +98,11 @@ EVENTS = {
     "new version": (queued, lambda hosts: hosts.tag(3)),
     "undo": (queued, lambda hosts: hosts.tag(1)),
     "halt": (queued, lambda hosts: hosts.fail("p00")),
-    "retry": (all_failed, lambda hosts: hosts.ok(ops.RetryRollout(NAME))),
-    "unplace": (queued, lambda hosts: hosts.ok(ops.EndPlacement(NAME))),
+    "retry": (all_failed, lambda hosts: hosts.ok(RetryRollout(NAME))),
+    "unplace": (queued, lambda hosts: hosts.ok(EndPlacement(NAME))),
     "fewer copies": (queued, lambda hosts: hosts.place(copies=5, at_once=1)),
-    "drain": (queued, lambda hosts: hosts.ok(ops.Drain("host-p07"))),
-    "keep": (queued, lambda hosts: hosts.ok(ops.KeepVersion(f"{BARE}@v1", check=True))),
+    "drain": (queued, lambda hosts: hosts.ok(Drain("host-p07"))),
+    "keep": (queued, lambda hosts: hosts.ok(KeepVersion(f"{BARE}@v1", check=True))),
     "lost leases": (queued, lose_all),
 }
 
@@ -129,7 +133,7 @@ def test_a_new_version_ends_the_queue_of_the_old_one_at_once():
     assert not hosts.asks("p02", 2)
     for _ in slices_of(hosts):
         assert not any("state" in hosts.hint(peer) for peer in peers(20)[2:])
-        assert hosts.driver.query(ops.ReadSwitches())["rollouts"][0]["queued"] == 0
+        assert hosts.driver.query(ReadSwitches())["rollouts"][0]["queued"] == 0
 
 
 def test_a_rollback_gives_turns_before_the_slices_end_and_completes_after_them():
@@ -153,7 +157,7 @@ def test_after_a_large_retry_the_hosts_that_failed_still_go_first():
     hosts = queued(20, at_once=10)
     for peer in peers(10):
         hosts.fail(peer)
-    assert hosts.ok(ops.RetryRollout(NAME)) == {"cleared": 10}
+    assert hosts.ok(RetryRollout(NAME)) == {"cleared": 10}
     assert {hosts.asks("p10") for _ in slices_of(hosts)} == {False}
     assert [peer for peer in peers(20) if hosts.hint(peer).get("may_ask")] == peers(10)
 
@@ -162,7 +166,7 @@ def without_servers():
     """All servers have gone, and a host without a command has linked version 2."""
     hosts = Hosts(peers(20), version=10, at_once=2)
     hosts.tag(2)
-    hosts.together(*(ops.ReportRunning(o, 1, NAME, 2, presence="absent") for o in hosts.runs))
+    hosts.together(*(ReportRunning(o, 1, NAME, 2, presence="absent") for o in hosts.runs))
     lose_all(hosts)
     finish(hosts)
     hosts.register("x")
@@ -174,7 +178,7 @@ def without_servers():
     return hosts
 
 
-@pytest.mark.parametrize("command", [ops.AddPlacement(NAME, at_once=3), ops.RetryRollout(NAME)])
+@pytest.mark.parametrize("command", [AddPlacement(NAME, at_once=3), RetryRollout(NAME)])
 def test_a_pending_release_does_not_look_complete_between_slices(command):
     hosts = without_servers()
 
@@ -191,14 +195,14 @@ def test_a_pending_release_does_not_look_complete_between_slices(command):
 def test_no_release_completes_while_a_placement_is_reviewed():
     hosts = without_servers()
     hosts.place(at_once=3)
-    hosts.ok(ops.ReportRunning("x", 1, NAME, 2))
+    hosts.ok(ReportRunning("x", 1, NAME, 2))
     assert {release_state(hosts) for _ in slices_of(hosts)} == {"in_progress"}
     assert release_state(hosts) == "complete"
 
 
 def test_a_reference_that_is_placed_again_inherits_no_rows():
     hosts = all_failed(20)
-    hosts.ok(ops.EndPlacement(NAME))
+    hosts.ok(EndPlacement(NAME))
     hosts.place(at_once=1)
     assert hosts.asks("p19")
     assert {hosts.halted_at() for _ in slices_of(hosts)} == {None}
@@ -207,7 +211,7 @@ def test_a_reference_that_is_placed_again_inherits_no_rows():
 
 def test_an_unplaced_reference_leaves_nothing_behind():
     hosts = queued(20)
-    hosts.ok(ops.EndPlacement(NAME))
+    hosts.ok(EndPlacement(NAME))
     assert finish(hosts) > 0
     assert b"rollout_" not in b"".join(hosts.machine.snapshot())
 
@@ -225,10 +229,10 @@ def test_servers_keep_their_links_between_slices_until_their_successors_run():
     hosts = Hosts(peers(20), version=10, at_once=2)
     for peer in "vwxyz":
         hosts.register(peer, "new=yes")
-    hosts.ok(ops.Drain("host-p00"))
-    hosts.together(*(ops.ReportAgent(o, f"host-{o}", "new=yes") for o in peers(20)))
+    hosts.ok(Drain("host-p00"))
+    hosts.together(*(ReportAgent(o, f"host-{o}", "new=yes") for o in peers(20)))
     hosts.place(on="new=yes", copies=21, at_once=2)
-    hosts.ok(ops.EndPlacement(NAME, "new=yes"))
+    hosts.ok(EndPlacement(NAME, "new=yes"))
     hosts.place(copies=21, at_once=2)
     for _ in slices_of(hosts):
         assert hosts.held("p00") == [NAME]
@@ -241,7 +245,7 @@ def test_servers_keep_their_links_between_slices_until_their_successors_run():
 def test_a_report_that_changes_no_assignment_wakes_nobody():
     hosts = Hosts(version=10)
     hosts.woken()
-    hosts.ok(ops.ReportRunning("a", 1, NAME, 1, serial=7))
+    hosts.ok(ReportRunning("a", 1, NAME, 1, serial=7))
     assert hosts.woken() == set()
 
 
@@ -252,7 +256,7 @@ def placed_on(count, copies, zones="a"):
     fleet = Fleet(version=10)
     for number, peer in enumerate(peers(count)):
         fleet.enter(peer, zone=zones[number % len(zones)])
-    assert fleet.do(ops.AddPlacement("m", copies=copies))["hosts"] == min(count, copies)
+    assert fleet.do(AddPlacement("m", copies=copies))["hosts"] == min(count, copies)
     return fleet
 
 
@@ -317,7 +321,7 @@ def test_a_check_reaches_many_holders_at_once_and_each_only_once():
 
     def report(peer, *checked):
         said = peer, holders.get(peer).revision, (content("one"),), (), 10_000
-        fleet.do(ops.ReportCopies(*said, can_check=True, checked=checked))
+        fleet.do(ReportCopies(*said, can_check=True, checked=checked))
 
     def owing():
         machine = TrackerMachine.restore(fleet.machine.snapshot())
@@ -326,7 +330,7 @@ def test_a_check_reaches_many_holders_at_once_and_each_only_once():
     for peer in peers(20):
         fleet.serve(peer, "one")
         report(peer)
-    fleet.do(ops.KeepVersion("m", 1, check=True))
+    fleet.do(KeepVersion("m", 1, check=True))
     assert owing() == peers(20)
     (kept,) = fleet.machine.placements.assignments("p19")["kept"]
     report("p19", (content("one"), kept["check"]))

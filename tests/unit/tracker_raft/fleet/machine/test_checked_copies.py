@@ -8,8 +8,9 @@ from fleet.placement_driver import place
 from machine_driver import content
 from manual_loop import Loop
 
+from tracker_raft.fleet.protocol.copies import KeepVersion, ReadHeldCopies, ReportCopies
+from tracker_raft.fleet.protocol.placements import AwaitAssignments
 from tracker_raft.fleet.server.assignments import AssignmentBoard
-from tracker_raft.protocol import commands as ops
 from tracker_raft.support.boundary import Boundary
 from tracker_raft.versions import NEWEST
 
@@ -26,13 +27,13 @@ class Holders(Fleet):
             self.report_checks(peer)
 
     def keep(self, on="a", *, check=True):
-        self.do(ops.KeepVersion("m@v1", 1, f"zone={on}", check=check))
+        self.do(KeepVersion("m@v1", 1, f"zone={on}", check=check))
         assert self.chosen() == [on]
 
     def report_checks(self, peer, *numbers, label="one", can_check=True):
-        revision = self.query(ops.ReadHeldCopies(peer))["revision"]
+        revision = self.query(ReadHeldCopies(peer))["revision"]
         checks = {"can_check": can_check, "checked": tuple((content(label), n) for n in numbers)}
-        self.do(ops.ReportCopies(peer, revision, room_bytes=self.rooms[peer], **checks))
+        self.do(ReportCopies(peer, revision, room_bytes=self.rooms[peer], **checks))
         self.run_loop()
 
     def run_loop(self):
@@ -42,7 +43,7 @@ class Holders(Fleet):
     def poll(self, peer, revision=""):
         """Ask for an agent's assignments, and return the list that gets the reply."""
         replies = []
-        self.board.wait(ops.AwaitAssignments(peer, revision, 10_000), 60.0, peer, replies.append)
+        self.board.wait(AwaitAssignments(peer, revision, 10_000), 60.0, peer, replies.append)
         self.run_loop()
         return replies
 
@@ -110,7 +111,7 @@ def test_an_agent_owes_a_check_until_it_reports_that_content_and_number(placed, 
 
 def test_a_report_ends_the_check_of_a_version_that_is_no_longer_kept(placed):
     assert placed.asked("b")
-    placed.do(ops.KeepVersion("m@v1", 0))
+    placed.do(KeepVersion("m@v1", 0))
     placed.report_checks("b")
     placed.keep(check=False)
     assert placed.asked("b") == []

@@ -12,11 +12,15 @@ from tracker_raft.config import MachineLimits
 from tracker_raft.fleet.machine.copies import conditions, eligibility
 from tracker_raft.fleet.machine.copies import table as copies
 from tracker_raft.fleet.machine.copies.servers import Servers
-from tracker_raft.machine import TrackerMachine
+from tracker_raft.fleet.protocol.agents import ReportAgent
+from tracker_raft.fleet.protocol.copies import Drain, KeepVersion, ReadNeededCopies, ReportFailures
+from tracker_raft.fleet.protocol.placements import AddPlacement, ReadRollout
 from tracker_raft.machine.snapshot.digest import Digest
 from tracker_raft.machine.tables import Tables
-from tracker_raft.protocol import commands as ops
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.protocol.reasons import Reason
+from tracker_raft.protocol.retention import Tag
+from tracker_raft.protocol.swarm import Leave
 
 
 @pytest.fixture
@@ -37,7 +41,7 @@ def fail_one_by_one(fleet, good=()):
 def test_new_hosts_get_their_copies_however_many_have_failed(fleet, room):
     for number in range(30):
         fleet.enter(f"bad{number}", room=room)
-    fleet.do(ops.KeepVersion("m", 2))
+    fleet.do(KeepVersion("m", 2))
     assert len(fail_one_by_one(fleet)) == (30 if room > 100 else 2 + eligibility.EXTRA_MAX)
     for peer in "xy":
         fleet.enter(peer)
@@ -49,8 +53,8 @@ def test_new_hosts_get_their_copies_however_many_have_failed(fleet, room):
 def test_a_version_goes_round_the_fleet_only_while_it_has_a_source(fleet):
     for number in range(30):
         fleet.enter(f"a{number}")
-    fleet.do(ops.Leave("publisher"))
-    fleet.do(ops.KeepVersion("m", 2))
+    fleet.do(Leave("publisher"))
+    fleet.do(KeepVersion("m", 2))
     tried = fail_one_by_one(fleet)
     assert len(tried) == 2 + eligibility.EXTRA_MAX
     fleet.serve("publisher", "one")
@@ -63,12 +67,10 @@ def test_a_small_zone_is_found_among_many_hosts(fleet):
     fleet.enter("b", zone="b")
     for name in "uvwxyz":
         fleet.add(name, name)
-        assert "b" in [one["peer"] for one in fleet.do(ops.KeepVersion(name, 2))["hosts"]]
+        assert "b" in [one["peer"] for one in fleet.do(KeepVersion(name, 2))["hosts"]]
 
 
-@pytest.fixture(
-    params=[ops.KeepVersion("m", 2), ops.AddPlacement("m", copies=2)], ids=["kept", "placed"]
-)
+@pytest.fixture(params=[KeepVersion("m", 2), AddPlacement("m", copies=2)], ids=["kept", "placed"])
 def spread(request, fleet):
     """``a1`` and ``b`` have the copies, and ``a2`` is spare."""
     fleet.enter("a1", "one")
@@ -99,7 +101,7 @@ def test_a_host_that_is_killed_has_its_minute_too(spread):
 
 def test_a_restart_does_not_hand_the_copy_to_a_bystander(spread):
     spread.enter("b2", "one", zone="b")
-    spread.do(ops.Leave("b"))
+    spread.do(Leave("b"))
     spread.wait()
     spread.stop("b")
     spread.enter("b", zone="b", run=2)
@@ -136,7 +138,7 @@ def test_a_host_of_a_known_zone_moves_no_copy(spread):
 def test_a_stopped_agent_holds_up_no_push(fleet, has_its_copy):
     fleet.enter("a", *["one"] * has_its_copy)
     fleet.enter("b")
-    fleet.do(ops.KeepVersion("m", 2))
+    fleet.do(KeepVersion("m", 2))
     fleet.enter("c")
     fleet.stop("a")
     fleet.hold("b", "one")
@@ -145,28 +147,28 @@ def test_a_stopped_agent_holds_up_no_push(fleet, has_its_copy):
 
 def test_a_repeated_push_waits_for_no_restart(fleet):
     fleet.enter("a", "one")
-    fleet.do(ops.KeepVersion("m", 1))
+    fleet.do(KeepVersion("m", 1))
     fleet.enter("b")
     fleet.stop("a")
-    assert [one["peer"] for one in fleet.do(ops.KeepVersion("m", 1))["hosts"]] == ["b"]
+    assert [one["peer"] for one in fleet.do(KeepVersion("m", 1))["hosts"]] == ["b"]
 
 
 def test_a_copy_counts_only_while_it_is_served(fleet):
     fleet.enter("a", "one")
     fleet.enter("b", "one")
-    fleet.do(ops.Tag("m", "stable", 1))
-    fleet.do(ops.KeepVersion("m", 2))
-    fleet.do(ops.Leave("a"))
+    fleet.do(Tag("m", "stable", 1))
+    fleet.do(KeepVersion("m", 2))
+    fleet.do(Leave("a"))
     assert (fleet.copies()["held"], fleet.copies()["holders"]) == (1, ["b"])
     fleet.serve("a", "one")
     assert fleet.copies()["held"] == 2
-    fleet.do(ops.KeepVersion("m", 0))
-    fleet.do(ops.Leave("a"))
+    fleet.do(KeepVersion("m", 0))
+    fleet.do(Leave("a"))
     assert not fleet.may_evict("b")
 
 
 def test_a_copy_that_stays_unserved_is_replaced(spread):
-    spread.do(ops.Leave("b"))
+    spread.do(Leave("b"))
     assert spread.assigned("a2") == []
     spread.wait(60_000)
     assert spread.assigned("a2") != []
@@ -176,23 +178,23 @@ def test_an_upgrade_ends_unserved_copies_and_spreads_the_others():
     fleet = Fleet(version=4)
     fleet.enter("a1", "one")
     fleet.enter("a2", "one")
-    fleet.do(ops.KeepVersion("m", 2))
+    fleet.do(KeepVersion("m", 2))
     fleet.enter("b", zone="b")
-    fleet.do(ops.Leave("a2"))
+    fleet.do(Leave("a2"))
     assert (fleet.copies()["held"], fleet.assigned("b")) == (2, [])
     fleet.raw(0, 0, 0, {"op": "raise_version", "version": 5})
     assert (fleet.copies()["held"], fleet.assigned("b")) == (1, ["m@v1"])
 
 
 def test_damaged_holders_stay_assigned_also_over_a_restart(fleet):
-    fleet.do(ops.Leave("publisher"))
+    fleet.do(Leave("publisher"))
     fleet.enter("x", "one")
     fleet.enter("y", "one")
-    fleet.do(ops.KeepVersion("m", 2))
+    fleet.do(KeepVersion("m", 2))
     for number in range(20):
         fleet.enter(f"a{number}")
     for peer in "xy":
-        fleet.do(ops.Leave(peer))
+        fleet.do(Leave(peer))
         fleet.report(peer, lost=["one"])
     fail_one_by_one(fleet)
     fleet.stop("x")
@@ -209,9 +211,9 @@ def crowded(fleet):
     for name in "wxyz":
         fleet.add(name, name)
         fleet.hold("gpu", name)
-        fleet.do(ops.KeepVersion(name, 1))
+        fleet.do(KeepVersion(name, 1))
     fleet.add("new", "new")
-    fleet.do(ops.AddPlacement("new", "zone=gpu"))
+    fleet.do(AddPlacement("new", "zone=gpu"))
     fleet.fail("gpu", "new")
     return fleet
 
@@ -231,8 +233,8 @@ def test_kept_copies_make_way_for_a_placed_version(crowded):
 
 
 def test_copies_that_must_be_on_the_host_stay(crowded):
-    crowded.do(ops.KeepVersion("w", 1, "zone=gpu"))
-    crowded.do(ops.AddPlacement("x", "zone=gpu"))
+    crowded.do(KeepVersion("w", 1, "zone=gpu"))
+    crowded.do(AddPlacement("x", "zone=gpu"))
     crowded.rooms["gpu"] -= 100
     crowded.report("gpu")
     crowded.enter("disk")
@@ -244,26 +246,26 @@ def test_every_failure_reaches_those_who_wait(fleet):
     names = [f"n{number}" for number in range(3 * copies.TO_FETCH_MAX)]
     for name in names:
         fleet.add(name, name)
-        fleet.do(ops.KeepVersion(name, 1))
-    fleet.do(ops.AddPlacement("m"))
+        fleet.do(KeepVersion(name, 1))
+    fleet.do(AddPlacement("m"))
     for _ in range(3):
         fleet.fail("a", "one", *(one.partition("@")[0] for one in fleet.assigned("a")))
     for name in names:
         (host,) = fleet.copies(name)["hosts"]
         assert (host["state"], host["message"]) == ("failed", f"no {name}")
-    assert fleet.query(ops.ReadRollout("m"))["hosts"][0]["message"] == "no one"
+    assert fleet.query(ReadRollout("m"))["hosts"][0]["message"] == "no one"
     fleet.say("a", reports=((content("one"), "fetching", 5, 0, ""),))
-    assert fleet.query(ops.ReadRollout("m"))["hosts"][0]["state"] == "fetching"
+    assert fleet.query(ReadRollout("m"))["hosts"][0]["state"] == "fetching"
     fleet.enter("a", run=2)
     assert fleet.copies("n0")["hosts"][0]["state"] == "waiting"
 
 
 def test_a_push_does_not_go_over_the_other_versions(fleet):
     fleet.enter("a", "one")
-    fleet.do(ops.KeepVersion("m", 2, or_fewer=True))  # never met
+    fleet.do(KeepVersion("m", 2, or_fewer=True))  # never met
     fleet.wait()
     fleet.add("n", "n")
-    fleet.do(ops.KeepVersion("n", 2, or_fewer=True))
+    fleet.do(KeepVersion("n", 2, or_fewer=True))
     fleet.hold("a", "n")
     assert (fleet.copies("n")["held"], fleet.machine.placements.copies.due_ms) == (1, None)
 
@@ -272,7 +274,7 @@ def test_a_host_that_gains_room_takes_the_copy_for_its_zone(fleet):
     fleet.enter("a1", "one")
     fleet.enter("a2", "one")
     fleet.enter("b", zone="b", room=99)
-    fleet.do(ops.KeepVersion("m", 2))
+    fleet.do(KeepVersion("m", 2))
     assert fleet.assigned("b") == []
     fleet.rooms["b"] = 100
     fleet.report("b")
@@ -282,19 +284,19 @@ def test_a_host_that_gains_room_takes_the_copy_for_its_zone(fleet):
 @pytest.mark.parametrize("comes_later", [False, True])
 def test_a_placed_name_that_fails_beside_its_content_goes_elsewhere(fleet, comes_later):
     fleet.enter("a", "one")
-    fleet.do(ops.AddPlacement("m", copies=1))
+    fleet.do(AddPlacement("m", copies=1))
     steps = [lambda: fleet.enter("b"), lambda: fleet.fail("a", "one")]
     for step in reversed(steps) if comes_later else steps:
         step()
         fleet.wait()
-    assert [one["peer"] for one in fleet.query(ops.ReadRollout("m"))["hosts"]] == ["a", "b"]
+    assert [one["peer"] for one in fleet.query(ReadRollout("m"))["hosts"]] == ["a", "b"]
     fleet.hold("b", "one")
     assert (fleet.assigned("a"), fleet.assigned("b")) == ([], ["m"])
 
 
 def test_failures_need_a_registered_agent_and_have_a_limit(fleet, monkeypatch):
     monkeypatch.setattr(conditions, "FAILURES_TOTAL_MAX", 1)
-    two = ops.ReportFailures("a", ((content("x"), ""), (content("y"), ""))).to_wire()
+    two = ReportFailures("a", ((content("x"), ""), (content("y"), ""))).to_wire()
     assert fleet.refused(two)[0] == "not_found"
     fleet.enter("a")
     assert fleet.refused(two)[0] == "limit_reached"
@@ -320,7 +322,7 @@ def test_after_any_history_the_fleet_converges_and_rests(seed):
     placements = fleet.machine.placements
     labels = {content(label): label for label in ("one", "c0", "c1", "c2", "c3", "c4")}
     for number, peer in enumerate(PEERS):
-        fleet.run(ops.Drain(peer, undo=True).to_wire())
+        fleet.run(Drain(peer, undo=True).to_wire())
         fleet.enter(peer, zone="abc"[number % 3], run=3)
     for _ in range(4):
         fleet.wait(30_000)
@@ -393,7 +395,7 @@ class ServingFleet(Fleet):
         self.table.servers = self.servers = FakeServers(*running)
         for peer in "ab":
             self.enter(peer, "one")
-        self.do(ops.AddPlacement("m", copies=2))
+        self.do(AddPlacement("m", copies=2))
         for peer in "cd":
             self.enter(peer)
 
@@ -409,7 +411,7 @@ class ServingFleet(Fleet):
         self.table.servers_changed(self.machine.time_ms)
 
     def needed(self, peer):
-        return self.query(ops.ReadNeededCopies(peer))["copies"]
+        return self.query(ReadNeededCopies(peer))["copies"]
 
 
 @pytest.fixture
@@ -431,7 +433,7 @@ def test_hosts_that_get_a_release_first_take_only_a_placement_without_a_limit(
 
 
 def test_a_release_does_not_part_two_servers_on_one_host(serving):
-    serving.do(ops.ReportAgent("b", "a", "zone=a", lease_ms=HOUR_MS))
+    serving.do(ReportAgent("b", "a", "zone=a", lease_ms=HOUR_MS))
     serving.add("m", "two")
     serving.hold("c", "two")
     assert serving.placed() == "ab"
@@ -478,7 +480,7 @@ def test_a_server_keeps_its_minute_while_the_other_one_is_replaced(serving):
     serving.stop("a")
     serving.hold("c", "two")
     serving.hold("d", "two")
-    serving.do(ops.Drain("b"))
+    serving.do(Drain("b"))
     assert serving.placed() in ("ac", "ad")
 
 
@@ -495,13 +497,13 @@ def test_a_free_place_goes_to_a_host_that_runs_the_reference(serving, server):
         serving.enter(peer)
     serving.hold("c", "one")
     serving.servers.running.add(server)
-    serving.do(ops.Drain("a"))
+    serving.do(Drain("a"))
     assert serving.placed() == "b" + server
 
 
 def test_a_kept_version_ignores_the_limit_of_a_placement_with_its_name(serving):
     serving.servers.limited.add("m@v1")
-    serving.do(ops.KeepVersion("m", 2))
+    serving.do(KeepVersion("m", 2))
     serving.hold("c", "one")
     serving.report("a", lost=["one"])
     serving.fail("a", "one")
@@ -509,7 +511,7 @@ def test_a_kept_version_ignores_the_limit_of_a_placement_with_its_name(serving):
 
 
 def test_a_drained_host_is_needed_until_it_has_handed_over(serving):
-    serving.do(ops.Drain("a"))
+    serving.do(Drain("a"))
     serving.hold("c", "one")
     serving.hold("d", "one")
     serving.servers.handed_over["a", content("one")] = "m@v1"

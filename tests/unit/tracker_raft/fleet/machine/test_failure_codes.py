@@ -5,8 +5,10 @@ from machine_driver import content
 from version_stories import HOUR_MS, STABLE, Story
 
 from tracker_raft.errors import BadRequest
-from tracker_raft.machine import TrackerMachine
-from tracker_raft.protocol import commands as ops
+from tracker_raft.fleet.protocol.agents import ReportAgent
+from tracker_raft.fleet.protocol.copies import RegisterAgent, ReportFailures
+from tracker_raft.fleet.protocol.placements import ReadRollout
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.protocol.failure_phrases import DISK_HANGS
 
 NEW = content("2")
@@ -20,17 +22,17 @@ def releasing(version=10):
 
 def reported(code, message="why", state="failed"):
     reports, codes = ((NEW, state, 0, 0, message),), ((NEW, code),) if code else ()
-    return ops.ReportAgent("a", "a", lease_ms=HOUR_MS, reports=reports, codes=codes)
+    return ReportAgent("a", "a", lease_ms=HOUR_MS, reports=reports, codes=codes)
 
 
 def listed(code):
-    return ops.ReportFailures("a", ((NEW, "why"),), ((NEW, code),) if code else ())
+    return ReportFailures("a", ((NEW, "why"),), ((NEW, code),) if code else ())
 
 
 def code_shown(log):
     """A tracker that has restarted from a snapshot answers."""
     machine = TrackerMachine.restore(log.machine.snapshot())
-    return machine.query(ops.ReadRollout(STABLE))["hosts"][0].get("code")
+    return machine.query(ReadRollout(STABLE))["hosts"][0].get("code")
 
 
 @pytest.mark.parametrize(
@@ -49,7 +51,7 @@ def test_the_words_of_a_failure_end_a_turn_only_if_it_has_no_code(version, code,
     log = releasing(version)
     log.say("a", 2, "ask")
     log.ok(reported(code, message).to_wire())
-    assert ("halted" in log.query(ops.ReadRollout(STABLE))) is halts
+    assert ("halted" in log.query(ReadRollout(STABLE))) is halts
 
 
 @pytest.mark.parametrize("failure", [reported, listed])
@@ -58,7 +60,7 @@ def test_a_code_lasts_as_long_as_its_failure(failure):
     for code in ("no_room", None, "of_a_later_release"):
         log.ok(failure(code).to_wire())
         assert code_shown(log) == code
-    log.ok(ops.RegisterAgent("a", "a", run=2).to_wire())
+    log.ok(RegisterAgent("a", "a", run=2).to_wire())
     assert code_shown(log) is None
     assert b"of_a_later_release" not in b"".join(log.machine.snapshot())
 
@@ -107,4 +109,4 @@ def test_a_code_that_is_no_word_is_refused(failure, code):
 
 
 def test_a_registration_takes_its_arguments_in_the_released_order():
-    assert ops.RegisterAgent("a", "a", "", 0, 0, 60_000, (), 7).run == 7
+    assert RegisterAgent("a", "a", "", 0, 0, 60_000, (), 7).run == 7

@@ -5,11 +5,14 @@ from fleet.rollout_driver import BARE, Hosts
 from machine_driver import content, publish
 
 from tracker_raft.fleet.machine.copies.eviction import NAMES_MAX
-from tracker_raft.protocol import commands as ops
+from tracker_raft.fleet.protocol.copies import Drain, ReleaseCopies
+from tracker_raft.fleet.protocol.placements import AddPlacement
+from tracker_raft.fleet.protocol.staging import EndStage, Stage
+from tracker_raft.protocol.retention import Tag
 
 
 def may_evict(hosts, label):
-    return not hosts.ok(ops.ReleaseCopies("a", (content(label),)))["needed"]
+    return not hosts.ok(ReleaseCopies("a", (content(label),)))["needed"]
 
 
 def halted(version=4, running=""):
@@ -26,7 +29,7 @@ def halted(version=4, running=""):
 
 
 def push_fix(hosts):
-    hosts.ok(ops.Stage(BARE, content("fix"), 1, size=100, tags=("stable",), copies=1))
+    hosts.ok(Stage(BARE, content("fix"), 1, size=100, tags=("stable",), copies=1))
 
 
 def test_a_halted_version_may_go_only_while_its_fix_is_pushed():
@@ -34,13 +37,13 @@ def test_a_halted_version_may_go_only_while_its_fix_is_pushed():
     assert not may_evict(hosts, "4")
     push_fix(hosts)
     assert may_evict(hosts, "4")
-    hosts.ok(ops.EndStage(BARE, content("fix"), 1, False))
+    hosts.ok(EndStage(BARE, content("fix"), 1, False))
     assert not may_evict(hosts, "4")
 
 
 def test_a_push_does_not_free_a_version_that_has_not_halted():
     hosts = halted()
-    hosts.ok(ops.Tag(BARE, "other", 3))
+    hosts.ok(Tag(BARE, "other", 3))
     push_fix(hosts)
     assert not may_evict(hosts, "3")
 
@@ -55,8 +58,8 @@ def test_a_halted_version_stays_if_a_host_runs_it():
 @pytest.mark.parametrize("reference", [BARE, f"{BARE}@v4", f"{BARE}@other"])
 def test_a_halted_version_stays_if_another_placement_means_it(reference, version):
     hosts = halted(version)
-    hosts.ok(ops.Tag(BARE, "other", 4))
-    hosts.ok(ops.AddPlacement(reference))
+    hosts.ok(Tag(BARE, "other", 4))
+    hosts.ok(AddPlacement(reference))
     push_fix(hosts)
     assert may_evict(hosts, str(version)) == (version != 4)
 
@@ -72,7 +75,7 @@ def test_a_halted_version_stays_if_another_version_has_its_content(name):
 @pytest.mark.parametrize(("reference", "staying"), [(BARE, "4"), (f"{BARE}@v3", "3")])
 def test_the_last_copy_of_a_placed_version_stays_without_a_tag(reference, staying):
     hosts = Hosts()
-    hosts.ok(ops.AddPlacement(reference))
+    hosts.ok(AddPlacement(reference))
     assert [label for label in "234" if not may_evict(hosts, label)] == [staying]
 
 
@@ -86,8 +89,8 @@ def test_a_content_with_too_many_names_to_search_stays():
 
 def test_a_copy_on_a_draining_host_allows_no_eviction():
     hosts = Hosts()
-    hosts.ok(ops.Tag(BARE, "other", 3))
+    hosts.ok(Tag(BARE, "other", 3))
     hosts.mark("b", 3)
     assert may_evict(hosts, "3")
-    hosts.ok(ops.Drain("b"))
+    hosts.ok(Drain("b"))
     assert not may_evict(hosts, "3")

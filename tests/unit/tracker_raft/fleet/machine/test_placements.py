@@ -12,10 +12,11 @@ from machine_driver import Driver, content, join, publish
 from tracker_raft.config import MachineLimits, WireLimits
 from tracker_raft.fleet.machine import placements
 from tracker_raft.fleet.machine.copies import table as copies
-from tracker_raft.machine import TrackerMachine
+from tracker_raft.fleet.protocol.agents import ReadAgents
+from tracker_raft.fleet.protocol.placements import ReadPlacements, ReadRollout
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.protocol import wire
 from tracker_raft.protocol.access import Actor
-from tracker_raft.protocol.commands import ReadAgents, ReadPlacements, ReadRollout
 from tracker_raft.protocol.fields import NAME_BYTES_MAX
 from tracker_raft.protocol.signatures import Signature
 from tracker_raft.versions import RAISE_VERSION

@@ -7,8 +7,21 @@ from machine_driver import Driver, content, join, publish
 
 from tracker_raft.errors import NotFound, TooFewHosts, Unsupported
 from tracker_raft.fleet.machine import pushes
-from tracker_raft.machine import TrackerMachine
-from tracker_raft.protocol import commands as ops
+from tracker_raft.fleet.protocol.agents import STAGE_LEASE_MS, ReportAgent
+from tracker_raft.fleet.protocol.copies import (
+    Drain,
+    KeepVersion,
+    ReadCopies,
+    ReadHeldCopies,
+    ReadMissingCopies,
+    RegisterAgent,
+    ReportCopies,
+)
+from tracker_raft.fleet.protocol.staging import CheckPush, CommitStage, EndStage, Stage
+from tracker_raft.machine.tracker_machine import TrackerMachine
+from tracker_raft.protocol.batches import NextVersions
+from tracker_raft.protocol.files import List, Lookup, Remove, Versions
+from tracker_raft.protocol.retention import SetRetention, Untag
 
 HOUR_MS = 3_600_000
 
@@ -19,7 +32,7 @@ class Site(Driver):
     def __init__(self):
         super().__init__()
         self.raw(0, 0, 0, {"op": "raise_version", "version": 5})
-        self.do(ops.RegisterAgent("a", "a", "zone=a", 0, 1000, HOUR_MS))
+        self.do(RegisterAgent("a", "a", "zone=a", 0, 1000, HOUR_MS))
         self.push("one", "stable")
 
     def do(self, operation):
@@ -27,18 +40,18 @@ class Site(Driver):
 
     def stage(self, label, *tags, name="m", push=1, **more):
         fields = {"size": 100, "tags": tags, "copies": 1, **more}
-        return self.run(ops.Stage(name, content(label), push, **fields).to_wire())
+        return self.run(Stage(name, content(label), push, **fields).to_wire())
 
     def hold(self, label):
         self.ok(join("a", label, complete=True, lease_ms=HOUR_MS))
-        revision = self.query(ops.ReadHeldCopies("a"))["revision"]
-        self.do(ops.ReportCopies("a", revision, (content(label),), (), 1000))
+        revision = self.query(ReadHeldCopies("a"))["revision"]
+        self.do(ReportCopies("a", revision, (content(label),), (), 1000))
 
     def commit(self, label, *tags, name="m"):
-        return self.run(ops.CommitStage(name, content(label), 1, tags).to_wire())
+        return self.run(CommitStage(name, content(label), 1, tags).to_wire())
 
     def end(self, label, finished=False, name="m", push=1):
-        return self.do(ops.EndStage(name, content(label), push, finished))
+        return self.do(EndStage(name, content(label), push, finished))
 
     def push(self, label, *tags, **more):
         assert "ok" in self.stage(label, *tags, **more)
@@ -52,10 +65,10 @@ class Site(Driver):
         self.end(label, name=more.get("name", "m"))
 
     def at(self, reference):
-        return self.query(ops.Lookup(reference))["files"][0]["version"]
+        return self.query(Lookup(reference))["files"][0]["version"]
 
     def visible(self):
-        reads = ops.List(), ops.Versions("m"), ops.Lookup("m"), ops.ReadMissingCopies()
+        reads = List(), Versions("m"), Lookup("m"), ReadMissingCopies()
         return [*map(self.query, reads)], len(self.machine.changes)
 
     def assigned(self):
@@ -74,11 +87,11 @@ def test_only_agents_see_a_staged_version_and_a_failure_leaves_nothing(site, nam
     file = site.stage("two", "stable", name=name)["ok"]["file"]
     versioned = f"{name}@v{file['version']}"
     assert site.assigned() == [versioned]
-    assert site.query(ops.Lookup(content=content("two")))["files"] == [file]
+    assert site.query(Lookup(content=content("two")))["files"] == [file]
     assert site.commit("two", "stable", name=name)["ok"] == {"committed": False}
     assert site.visible() == before
     if is_killed:
-        site.tick(site.machine.time_ms + ops.STAGE_LEASE_MS)
+        site.tick(site.machine.time_ms + STAGE_LEASE_MS)
     else:
         site.end("two", name=name)
     assert (site.visible(), site.assigned()) == (before, [])
@@ -99,8 +112,8 @@ def test_one_entry_moves_the_name_and_all_tags(site):
 
 
 def test_failures_count_for_no_retention(site):
-    site.do(ops.Untag("m", "stable"))
-    site.do(ops.SetRetention(versions_kept=2))
+    site.do(Untag("m", "stable"))
+    site.do(SetRetention(versions_kept=2))
     for label in "abc":
         site.fail(label)
     assert site.at("m") == 1
@@ -143,7 +156,7 @@ def test_a_later_push_of_the_newest_files_overtakes_too(site):
 
 
 def test_the_order_is_that_of_the_beginning(site):
-    began = site.query(ops.CheckPush("m", copies=1))["began"]
+    began = site.query(CheckPush("m", copies=1))["began"]
     site.tick(site.machine.time_ms + 5)
     site.push("later")
     assert "m went to v2" in site.stage("slow", began=began)["ok"]["overtaken"]
@@ -151,7 +164,7 @@ def test_the_order_is_that_of_the_beginning(site):
 
 
 def test_a_later_push_with_a_lower_number_gets_the_next(site):
-    began = site.query(ops.CheckPush("m", copies=1))["began"]
+    began = site.query(CheckPush("m", copies=1))["began"]
     site.tick(site.machine.time_ms + 5)
     site.stage("later", "stable")
     site.push("slow", "stable", began=began)
@@ -165,9 +178,9 @@ def test_a_publish_skips_reserved_numbers(site):
 
 
 def test_a_failed_push_of_the_newest_files_keeps_their_copies(site):
-    site.do(ops.KeepVersion("m", 3))
+    site.do(KeepVersion("m", 3))
     site.fail("one")
-    assert site.query(ops.ReadCopies("m"))["wanted"] == 3
+    assert site.query(ReadCopies("m"))["wanted"] == 3
 
 
 def test_an_abort_leaves_the_lease_of_another_process(site):
@@ -190,24 +203,24 @@ def test_what_is_known_beforehand_is_refused(site, more, error, words):
     reply = site.stage("two", **more)
     assert reply["error"] == error
     assert words in reply["message"]
-    assert site.query(ops.NextVersions(("m",)))["next"][0][0] == 2
+    assert site.query(NextVersions(("m",)))["next"][0][0] == 2
 
 
 def test_an_agent_that_has_not_registered_is_not_called_old(site):
-    site.do(ops.ReportAgent("late", "late"))
+    site.do(ReportAgent("late", "late"))
     with pytest.raises(TooFewHosts, match=r"late: .* not reported its copies yet .try again"):
-        site.query(ops.CheckPush("m", copies=2))
+        site.query(CheckPush("m", copies=2))
 
 
 def test_a_draining_host_does_not_count(site):
-    site.do(ops.Drain("a"))
+    site.do(Drain("a"))
     with pytest.raises(TooFewHosts, match="a: draining"):
-        site.query(ops.CheckPush("m", or_fewer=True))
+        site.query(CheckPush("m", or_fewer=True))
 
 
 def test_it_needs_cluster_version_5():
     with pytest.raises(Unsupported):
-        Driver().query(ops.CheckPush("m"))
+        Driver().query(CheckPush("m"))
 
 
 def test_pushes_are_limited_and_forgotten(site, monkeypatch):
@@ -219,7 +232,7 @@ def test_pushes_are_limited_and_forgotten(site, monkeypatch):
     assert site.stage("b")["error"] == "limit_reached"
     for _ in range(2):
         site.tick(site.machine.time_ms + pushes.REMEMBERED_MS)
-    assert site.query(ops.NextVersions(("m",)))["next"][0][0] == 2
+    assert site.query(NextVersions(("m",)))["next"][0][0] == 2
 
 
 @pytest.mark.full
@@ -235,9 +248,9 @@ def test_a_machine_from_a_snapshot_goes_on_alike(seed):
             lambda: site.end(label, draw.random() < 0.7, push=push),
             lambda: site.tick(site.machine.time_ms + draw.choice([1, 20_000])),
             lambda: site.run(publish("m", label, replace=True)),
-            lambda: site.run(ops.Remove(draw.choice(["m", "m@v2", "m@v3"])).to_wire()),
+            lambda: site.run(Remove(draw.choice(["m", "m@v2", "m@v3"])).to_wire()),
         ]
-        return draw.choice(steps)(), site.query(ops.ReadMissingCopies()), site.machine.state_hash
+        return draw.choice(steps)(), site.query(ReadMissingCopies()), site.machine.state_hash
 
     steady, restarted, draws = Site(), Site(), (random.Random(seed), random.Random(seed))
     for _ in range(150):

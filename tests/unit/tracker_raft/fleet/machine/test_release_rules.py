@@ -14,11 +14,14 @@ from tracker_raft.errors import Damaged
 from tracker_raft.fleet.machine.copies.conditions import AWAY_MS
 from tracker_raft.fleet.machine.rollouts.replies import HISTORIES_MAX
 from tracker_raft.fleet.protocol.agents import MESSAGE_BYTES_MAX
-from tracker_raft.fleet.protocol.releases import RELEASES_KEPT
-from tracker_raft.machine import TrackerMachine
-from tracker_raft.protocol import commands as ops
+from tracker_raft.fleet.protocol.copies import Drain, RegisterAgent
+from tracker_raft.fleet.protocol.placements import AddPlacement, EndPlacement
+from tracker_raft.fleet.protocol.releases import RELEASES_KEPT, ReadReleases
+from tracker_raft.fleet.protocol.turns import RetryRollout
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.protocol.access import Actor
 from tracker_raft.protocol.fields import LABEL_BYTES_MAX, NAME_BYTES_MAX
+from tracker_raft.protocol.retention import SetRetention, Tag
 
 
 class Fleet(Hosts):
@@ -31,7 +34,7 @@ class Fleet(Hosts):
         return super().report(peer, step, version, no_command=peer == "s", **more)
 
     def releases(self):
-        (found,) = self.driver.query(ops.ReadReleases(BARE))["references"]
+        (found,) = self.driver.query(ReadReleases(BARE))["references"]
         return found["releases"]
 
     def history(self):
@@ -51,7 +54,7 @@ class Fleet(Hosts):
 
     def reinstall(self, peer, new):
         self.runs[new] = 1
-        self.ok(ops.RegisterAgent(new, f"host-{peer}", "", lease_ms=LONG_MS, run=1))
+        self.ok(RegisterAgent(new, f"host-{peer}", "", lease_ms=LONG_MS, run=1))
 
 
 def crashed(**more):
@@ -86,7 +89,7 @@ def test_the_history_says_what_became_of_each_release():
 
 def test_a_retry_that_works_makes_a_halted_release_complete():
     fleet = crashed()
-    fleet.ok(ops.RetryRollout(NAME))
+    fleet.ok(RetryRollout(NAME))
     assert fleet.history()[-1] == (2, "in_progress") and fleet.asks("a", down=True)
     fleet.succeed("a")
     fleet.switch(*"bc")
@@ -98,17 +101,17 @@ def test_a_release_names_who_moved_the_tag_and_not_who_published():
     driver.raw(0, 0, 0, {"op": "raise_version", "version": 7})
     for label in "12":
         driver.ok(publish(BARE, label, replace=True))
-    driver.ok(ops.Tag(BARE, "stable", 1).to_wire())
-    driver.ok(ops.AddPlacement(NAME).to_wire())
+    driver.ok(Tag(BARE, "stable", 1).to_wire())
+    driver.ok(AddPlacement(NAME).to_wire())
     driver.become(BOB)
-    driver.ok(ops.Tag(BARE, "stable", 2).to_wire())
-    (found,) = driver.query(ops.ReadReleases())["references"]
+    driver.ok(Tag(BARE, "stable", 2).to_wire())
+    (found,) = driver.query(ReadReleases())["references"]
     assert [one["by"] for one in found["releases"]] == [Actor(*BOB).name, Actor(*ANN).name]
 
 
 def test_two_moves_in_one_entry_are_two_releases():
     fleet = Fleet()
-    fleet.together(ops.Tag(BARE, "stable", 2), ops.Tag(BARE, "stable", 3))
+    fleet.together(Tag(BARE, "stable", 2), Tag(BARE, "stable", 3))
     assert fleet.history()[1:] == [(2, "superseded"), (3, "in_progress")]
 
 
@@ -157,7 +160,7 @@ def test_the_rise_to_version_7_keeps_the_good_versions_and_the_halt():
     fleet.tag(3)
     fleet.asks("a")
     fleet.fail("a")
-    assert fleet.driver.query(ops.ReadReleases())["references"] == []
+    assert fleet.driver.query(ReadReleases())["references"] == []
     fleet.raise_to(7)
     assert fleet.history() == [(1, "complete"), (2, "complete"), (3, "halted")]
     assert fleet.rollout()["undo"] == 2
@@ -165,9 +168,9 @@ def test_the_rise_to_version_7_keeps_the_good_versions_and_the_halt():
 
 def test_the_history_ends_with_the_placement():
     fleet = Fleet()
-    fleet.ok(ops.EndPlacement(NAME))
+    fleet.ok(EndPlacement(NAME))
     fleet.restart_tracker()
-    assert fleet.driver.query(ops.ReadReleases())["references"] == []
+    assert fleet.driver.query(ReadReleases())["references"] == []
 
 
 # -- only servers prove a version -----------------------------------------------------------------
@@ -266,7 +269,7 @@ def test_without_servers_a_release_completes_when_all_hosts_have_it():
 def test_drained_servers_are_not_awaited():
     fleet = only_storage_has_version_2()
     for peer in "ab":
-        fleet.ok(ops.Drain(f"host-{peer}"))
+        fleet.ok(Drain(f"host-{peer}"))
     assert fleet.good() == 2
 
 
@@ -349,7 +352,7 @@ def reinstalled_before_its_lease_ends(fleet):
 
 
 def drained(fleet):
-    fleet.ok(ops.Drain("host-a"))
+    fleet.ok(Drain("host-a"))
 
 
 @pytest.mark.parametrize("end", [reinstalled, reinstalled_before_its_lease_ends, drained])
@@ -472,10 +475,10 @@ def test_no_lagging_host_begins_during_a_halt():
 
 def test_retention_spares_the_version_that_a_slow_host_fetches():
     fleet = Fleet(on="")
-    fleet.ok(ops.SetRetention(1))
+    fleet.ok(SetRetention(1))
     fleet.tag(2)
     fetching = ((content("2"), "fetching", 5, 100, ""),)
-    fleet.ok(ops.RegisterAgent("c", "host-c", "", reports=fetching, lease_ms=LONG_MS, run=1))
+    fleet.ok(RegisterAgent("c", "host-c", "", reports=fetching, lease_ms=LONG_MS, run=1))
     for _ in range(3):
         fleet.next_version()
     assert fleet.versions() == [1, 2, 6, 7]

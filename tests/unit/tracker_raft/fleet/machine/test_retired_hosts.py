@@ -4,13 +4,12 @@ import pytest
 from audited_machine import ANN, BOB, Audited
 from fleet.rollout_driver import Hosts
 
-from tracker_raft.protocol import commands as ops
+from tracker_raft.fleet.protocol.copies import Drain
+from tracker_raft.protocol.access import Revoke
 
 
 @pytest.mark.parametrize("is_gone_first", [False, True])
-@pytest.mark.parametrize(
-    "retire", [ops.Drain("host-d"), ops.Revoke(BOB[2])], ids=["drain", "revoke"]
-)
+@pytest.mark.parametrize("retire", [Drain("host-d"), Revoke(BOB[2])], ids=["drain", "revoke"])
 def test_a_host_that_is_down_holds_up_a_release_until_it_is_retired_and_gone(retire, is_gone_first):
     hosts = Hosts("a", driver=(driver := Audited(ANN)))
     driver.become(BOB)

@@ -9,7 +9,10 @@ from machine_driver import publish
 
 from tracker_raft.fleet.machine.copies.conditions import AWAY_MS
 from tracker_raft.fleet.machine.rollouts.transitions import INTERRUPTED, SILENT
-from tracker_raft.protocol import commands as ops
+from tracker_raft.fleet.protocol.placements import AddPlacement, EndPlacement
+from tracker_raft.fleet.protocol.rollouts import Preheat, ReportRunning, SkipHost
+from tracker_raft.fleet.protocol.turns import RetryRollout
+from tracker_raft.protocol.retention import Tag
 from tracker_raft.protocol.signatures import Signature
 
 both_agents = pytest.mark.parametrize("old", ["", "abcd"], ids=["new agents", "agents of 0.4.0"])
@@ -73,9 +76,9 @@ def test_the_events_name_each_switch_and_halt_once():
 
 def test_a_report_that_was_overtaken_changes_nothing():
     hosts = Hosts()
-    hosts.ok(ops.ReportRunning("a", 1, NAME, runs=1, serial=9))
-    assert "down" not in hosts.ok(ops.ReportRunning("a", 1, NAME, 1, True, serial=8))["turn"]
-    assert hosts.refused(ops.ReportRunning("a", 2, NAME, 1, True, serial=10))[0] == "conflict"
+    hosts.ok(ReportRunning("a", 1, NAME, runs=1, serial=9))
+    assert "down" not in hosts.ok(ReportRunning("a", 1, NAME, 1, True, serial=8))["turn"]
+    assert hosts.refused(ReportRunning("a", 2, NAME, 1, True, serial=10))[0] == "conflict"
 
 
 # -- the limit ------------------------------------------------------------------------------------
@@ -137,7 +140,7 @@ def test_a_restart_of_the_agent_keeps_its_turn(old):
 
 def test_a_restart_does_not_let_an_old_mark_say_that_a_host_is_in_service():
     hosts = Hosts()
-    hosts.ok(ops.ReportRunning("a", 1, NAME, runs=1, down=True))
+    hosts.ok(ReportRunning("a", 1, NAME, runs=1, down=True))
     hosts.restart("a")
     assert hosts.hint("a").get("down")
 
@@ -161,7 +164,7 @@ def test_a_share_counts_each_host_once():
 def test_unplacing_the_selector_with_the_limit_keeps_the_limit_and_the_halt():
     hosts = halted(on="host=host-a", at_once=1)
     hosts.place()
-    hosts.ok(ops.EndPlacement(NAME, "host=host-a"))
+    hosts.ok(EndPlacement(NAME, "host=host-a"))
     assert (hosts.rollout()["at_once"], hosts.halted_at()) == (1, "a")
     assert hosts.granted("bc") == ""
 
@@ -195,14 +198,14 @@ def test_a_label_takes_neither_the_halt_nor_a_host_that_is_down_out_of_the_count
 
 
 def test_the_last_limit_cannot_be_removed_in_a_halt():
-    assert halted().refused(ops.AddPlacement(NAME))[0] == "conflict"
+    assert halted().refused(AddPlacement(NAME))[0] == "conflict"
 
 
 def test_a_preheat_in_place_of_the_limited_placement_keeps_the_limit_for_the_others():
     hosts = Hosts(on="host=host-a", at_once=1)
     hosts.place()
     hosts.switch("b", "c")
-    hosts.ok(ops.Preheat(NAME, "host=host-a"))
+    hosts.ok(Preheat(NAME, "host=host-a"))
     hosts.tag(2)
     assert hosts.granted("bc") == "b"
 
@@ -308,7 +311,7 @@ def test_a_rollback_goes_past_a_sick_host(old):
 def test_an_undo_of_a_completed_rollout_goes_past_a_host_that_was_sick_before():
     hosts = Hosts()
     hosts.release(2)
-    hosts.ok(ops.ReportRunning("a", 1, NAME, runs=2, down=True))
+    hosts.ok(ReportRunning("a", 1, NAME, runs=2, down=True))
     hosts.tag(hosts.rollout()["undo"])
     assert hosts.asks("a", down=True)
     assert "halted" not in hosts.fail("a", down=True)
@@ -364,17 +367,17 @@ def test_a_skipped_host_that_succeeds_is_in_service_again():
 
 def test_a_skip_needs_a_placement_a_limit_and_a_host():
     hosts = halted()
-    assert hosts.refused(ops.SkipHost(BARE, "host-a"))[0] == "not_found"
-    code, message = hosts.refused(ops.SkipHost(NAME, "host-z"))
+    assert hosts.refused(SkipHost(BARE, "host-a"))[0] == "not_found"
+    code, message = hosts.refused(SkipHost(NAME, "host-z"))
     assert code == "not_found" and "host-a" in message
-    assert Hosts(on="").refused(ops.SkipHost(NAME, "host-a"))[0] == "conflict"
+    assert Hosts(on="").refused(SkipHost(NAME, "host-a"))[0] == "conflict"
     assert Hosts().skip("a") == 0
 
 
 def test_a_retry_begins_at_the_host_that_failed():
     hosts = halted()
     assert hosts.granted("bc") == ""
-    assert hosts.ok(ops.RetryRollout(NAME)) == {"cleared": 1}
+    assert hosts.ok(RetryRollout(NAME)) == {"cleared": 1}
     assert hosts.granted("bca") == "a"
 
 
@@ -399,9 +402,9 @@ def test_a_signed_fallback_is_offered_only_with_the_earlier_signature_of_the_tag
     hosts = Hosts("a", driver=Audited())
     hosts.driver.ok(publish(BARE, "5", replace=True, signature=signed(1, 5)))
     pointer = signed(2, 5) if is_tag_signed else b""
-    hosts.ok(ops.Tag(BARE, "stable", 5, pointer=pointer))
+    hosts.ok(Tag(BARE, "stable", 5, pointer=pointer))
     hosts.switch("a")
-    hosts.ok(ops.Tag(BARE, "stable", 2, pointer=signed(3, 2)))
+    hosts.ok(Tag(BARE, "stable", 2, pointer=signed(3, 2)))
     assert hosts.rollout()["last_good"] == 5 and hosts.asks("a")
     hosts.fail("a")
     hosts.register("d")
@@ -424,7 +427,7 @@ def test_a_host_that_runs_nothing_is_woken_when_the_rollout_halts():
 
 def preheated(old=""):
     hosts = Hosts("ab", old=old, on="host=host-a", at_once=1)
-    assert hosts.ok(ops.Preheat(NAME))["placement"]["fetch_only"]
+    assert hosts.ok(Preheat(NAME))["placement"]["fetch_only"]
     hosts.tag(2)
     return hosts
 
@@ -446,7 +449,7 @@ def test_a_preheated_host_has_the_version_without_running_it():
 
 def test_a_preheat_alone_makes_no_version_the_last_good_one():
     hosts = Hosts("a")
-    hosts.ok(ops.Preheat(NAME))
+    hosts.ok(Preheat(NAME))
     hosts.tag(2)
     hosts.mark("a", 2)
     assert hosts.rollout()["last_good"] == 1

@@ -3,7 +3,8 @@
 import pytest
 from fleet.rollout_driver import BARE, Hosts
 
-from tracker_raft.protocol import commands as ops
+from tracker_raft.fleet.protocol.copies import Drain
+from tracker_raft.protocol.retention import SetOwnRetention
 
 
 @pytest.mark.parametrize(("version", "begin"), [(7, "x"), (8, "xyz")])
@@ -59,7 +60,7 @@ def test_a_host_that_is_drained_in_its_turn_halts_nothing(end):
     hosts = Hosts("ab", version=8)
     hosts.tag(2)
     assert hosts.asks("a")
-    hosts.ok(ops.Drain("host-a"))
+    hosts.ok(Drain("host-a"))
     end(hosts, "a")
     hosts.switch("b")
     assert hosts.rollout()["last_good"] == 2
@@ -82,7 +83,7 @@ def test_retention_keeps_what_an_undo_needs():
     hosts = Hosts("a", version=8)
     hosts.release(2)
     hosts.release(4)
-    assert hosts.ok(ops.SetOwnRetention(BARE, 1))["dropped"] == [1, 3]
+    assert hosts.ok(SetOwnRetention(BARE, 1))["dropped"] == [1, 3]
     assert hosts.rollout()["undo"] == 2
 
 

@@ -8,8 +8,15 @@ from fleet.rollout_driver import NAME, Hosts
 from machine_driver import content, publish
 
 from tracker_raft.fleet.machine.copies.spares import BURST, MARK_MS, PATIENCE_MS
-from tracker_raft.machine import TrackerMachine
-from tracker_raft.protocol import commands as ops
+from tracker_raft.fleet.protocol.agents import ReadAgents, ReportAgent
+from tracker_raft.fleet.protocol.copies import (
+    KeepVersion,
+    ReadHeldCopies,
+    RegisterAgent,
+    ReportCopies,
+)
+from tracker_raft.fleet.protocol.placements import ReadRollout
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.protocol.failure_phrases import DISK_HANGS
 
 SIZE = 100_000_000
@@ -26,22 +33,22 @@ class Race(Fleet):
             self.enter(peer, room=100 * SIZE)
 
     def report(self, peer, held=(), lost=()):
-        revision = self.query(ops.ReadHeldCopies(peer))["revision"]
+        revision = self.query(ReadHeldCopies(peer))["revision"]
         lists = tuple(map(content, held)), tuple(map(content, lost))
-        self.do(ops.ReportCopies(peer, revision, *lists, self.rooms[peer], can_check=True))
+        self.do(ReportCopies(peer, revision, *lists, self.rooms[peer], can_check=True))
 
     def check(self, peer, versioned):
-        revision = self.query(ops.ReadHeldCopies(peer))["revision"]
+        revision = self.query(ReadHeldCopies(peer))["revision"]
         number = self.machine.placements.copies.checks.number(versioned)
         passed = ((content(self.done[versioned][0]), number),)
-        self.do(ops.ReportCopies(peer, revision, (), (), SIZE, can_check=True, checked=passed))
+        self.do(ReportCopies(peer, revision, (), (), SIZE, can_check=True, checked=passed))
 
     def push(self, name="big", copies=2):
         self.count += 1
         label = f"{name}-{self.count}"
         file = self.ok(publish(name, label, size=SIZE, replace=True))["file"]
         self.serve("publisher", label)
-        self.do(ops.KeepVersion(versioned := f"{name}@v{file['version']}", copies))
+        self.do(KeepVersion(versioned := f"{name}@v{file['version']}", copies))
         self.done[versioned] = label, {}
         return versioned
 
@@ -74,9 +81,7 @@ class Race(Fleet):
 
     def marked(self):
         return {
-            o["peer"]: o["late_ms"]
-            for o in self.query(ops.ReadAgents())["agents"]
-            if "late_ms" in o
+            o["peer"]: o["late_ms"] for o in self.query(ReadAgents())["agents"] if "late_ms" in o
         }
 
     def sicken(self, rate, copies=2):
@@ -150,7 +155,7 @@ def test_a_restart_of_a_holder_moves_nothing():
     race = Race()
     first = race.racers(versioned := race.push())
     race.seconds_for(versioned)
-    race.say(first[0], ops.RegisterAgent, run=2)
+    race.say(first[0], RegisterAgent, run=2)
     race.wait(10 * PATIENCE_MS)
     assert race.racers(versioned) == first
 
@@ -175,7 +180,7 @@ def test_a_spare_replaces_a_frozen_holder_that_owes_a_check():
     frozen, other = race.racers(versioned := race.push())
     race.seconds_for(versioned)
     race.rates[frozen] = None
-    race.do(ops.KeepVersion(versioned, 2, check=True))
+    race.do(KeepVersion(versioned, 2, check=True))
     race.check(other, versioned)
     race.wait(PATIENCE_MS + 1)
     (spare,) = {*race.racers(versioned)} - {frozen, other}
@@ -190,7 +195,7 @@ def test_a_cached_copy_beats_a_late_holder_only_once_it_is_hashed():
     race.seconds_for(versioned)
     cache, label = next(one for one in race.rates if one != late), race.done[versioned][0]
     race.hold(cache, label)
-    race.do(ops.KeepVersion(versioned, 1, check=True))
+    race.do(KeepVersion(versioned, 1, check=True))
     race.wait(PATIENCE_MS + 1)
     assert (race.racers(versioned), race.marked()) == (sorted([late, cache]), {})
     assert not race.may_evict(late, label)
@@ -202,7 +207,7 @@ def test_the_only_racer_gets_a_spare_when_it_restarts():
     race = Race()
     (sick,) = race.racers(versioned := race.push(copies=1))
     for run in (2, 3):
-        race.say(sick, ops.RegisterAgent, run=run)
+        race.say(sick, RegisterAgent, run=run)
         race.wait(100)
     assert len(race.racers(versioned)) == 2
 
@@ -249,13 +254,13 @@ def test_a_host_whose_disk_hangs_in_its_turn_halts_the_rollout(version, why, hal
     hosts = Hosts(version=version)
     hosts.tag(2)
     assert hosts.asks("a")
-    hosts.ok(ops.ReportAgent("a", "host-a", reports=((content("2"), "failed", 0, 0, why),)))
-    halted = hosts.driver.query(ops.ReadRollout(NAME)).get("halted")
+    hosts.ok(ReportAgent("a", "host-a", reports=((content("2"), "failed", 0, 0, why),)))
+    halted = hosts.driver.query(ReadRollout(NAME)).get("halted")
     assert (halted and (halted["host"], halted["message"])) == (("host-a", why) if halts else None)
 
 
 def test_a_rollout_knows_a_renamed_host_by_its_new_name():
     hosts = Hosts(version=9)
-    hosts.ok(ops.RegisterAgent("a", "host-new", run=2))
+    hosts.ok(RegisterAgent("a", "host-new", run=2))
     hosts.tag(2)
     assert hosts.skip("new") == 1

@@ -14,11 +14,22 @@ from tracker_raft.errors import Damaged, NotFound
 from tracker_raft.fleet.machine.copies.conditions import AWAY_MS
 from tracker_raft.fleet.machine.copies.table import TO_FETCH_MAX
 from tracker_raft.fleet.machine.rollouts import stored, table
-from tracker_raft.fleet.protocol.copies import ready_mark
-from tracker_raft.machine import TrackerMachine
-from tracker_raft.protocol import commands as ops
+from tracker_raft.fleet.protocol.copies import KeepVersion, RegisterAgent, ReportCopies, ready_mark
+from tracker_raft.fleet.protocol.placements import (
+    AddPlacement,
+    EndPlacement,
+    ReadPlacements,
+    ReadRollout,
+)
+from tracker_raft.fleet.protocol.rollouts import Preheat, ReportRunning, ReportSwitch, SkipHost
+from tracker_raft.fleet.protocol.turns import ReadSwitches
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.protocol.access import Actor
 from tracker_raft.protocol.fields import NAME_BYTES_MAX
+from tracker_raft.protocol.files import Lookup
+from tracker_raft.protocol.namespaces import CloseNamespace, CreateNamespace
+from tracker_raft.protocol.records import FileRecord
+from tracker_raft.protocol.retention import Tag
 from tracker_raft.protocol.signatures import Signature
 
 # -- the rise from version 5 ----------------------------------------------------------------------
@@ -35,10 +46,10 @@ def switching(version=6, **placement):
 @pytest.mark.parametrize(
     "operation",
     [
-        ops.ReportSwitch("a", 1, NAME, 1, content("1"), "ask"),
-        ops.ReportRunning("a", 1, NAME),
-        ops.SkipHost(NAME, "a"),
-        ops.Preheat(NAME),
+        ReportSwitch("a", 1, NAME, 1, content("1"), "ask"),
+        ReportRunning("a", 1, NAME),
+        SkipHost(NAME, "a"),
+        Preheat(NAME),
     ],
     ids=lambda operation: operation.op,
 )
@@ -77,7 +88,7 @@ def test_after_the_rise_agents_are_woken_to_say_what_their_hosts_run():
     hosts.woken()
     hosts.raise_to(6)
     assert hosts.woken() == {*"abc"} and hosts.hint("b")["runs"] == 0
-    hosts.ok(ops.ReportRunning("b", 1, NAME, runs=1))
+    hosts.ok(ReportRunning("b", 1, NAME, runs=1))
     hosts.tag(2)
     assert hosts.row("b")["runs"] == 1
 
@@ -87,11 +98,11 @@ def test_after_the_rise_agents_are_woken_to_say_what_their_hosts_run():
 
 def test_a_backup_keeps_the_halt_the_last_good_version_and_preheats():
     hosts = switching()
-    hosts.ok(ops.Preheat(NAME, "gpu=spare"))
+    hosts.ok(Preheat(NAME, "gpu=spare"))
     hosts.fail("a", down=True)
     hosts.restore_backup()
     assert (hosts.halted_at(), hosts.rollout()["last_good"]) == ("a", 1)
-    placements = hosts.driver.query(ops.ReadPlacements())["placements"]
+    placements = hosts.driver.query(ReadPlacements())["placements"]
     assert [row.get("fetch_only", False) for row in placements] == [False, True]
     hosts.register("b")
     hosts.tag(3)
@@ -163,7 +174,7 @@ def test_rollouts_complete_without_room_to_record_what_hosts_run(monkeypatch):
 def test_unplace_leaves_no_rows():
     hosts = switching()
     hosts.fail("a", down=True)
-    hosts.ok(ops.EndPlacement(NAME))
+    hosts.ok(EndPlacement(NAME))
     tables = hosts.machine.placements.rollouts.tables()
     assert [row for one in tables for row in one.after(None)] == []
 
@@ -177,27 +188,27 @@ def signed(version):
 def test_the_assignments_of_a_host_that_joins_the_most_halted_rollouts_fit_into_a_frame():
     driver, tag, most = Audited(BOSS), "t" * 63, MachineLimits().placements_max
     driver.raw(0, 0, 0, {"op": "raise_version", "version": 6})
-    driver.ok(ops.RegisterAgent("a", "a").to_wire())
+    driver.ok(RegisterAgent("a", "a").to_wire())
     more = {"owner": "o" * 128, "group": "g" * 128, "replace": True}
     names = [f"{number:03}".ljust(NAME_BYTES_MAX, "n") for number in range(most)]
     marks = b""
     for name in names:
         for version in (1, 2):
             driver.ok(publish(name, f"{name}{version}", **more, signature=signed(version)))
-        driver.ok(ops.Tag(name, tag, 1, pointer=signed(1)).to_wire())
-        driver.ok(ops.AddPlacement(f"{name}@{tag}", at_once=1).to_wire())
-        (file,) = driver.query(ops.Lookup(f"{name}@{tag}"))["files"]
-        marks += ready_mark(f"{name}@{tag}", ops.FileRecord.from_wire(file))
+        driver.ok(Tag(name, tag, 1, pointer=signed(1)).to_wire())
+        driver.ok(AddPlacement(f"{name}@{tag}", at_once=1).to_wire())
+        (file,) = driver.query(Lookup(f"{name}@{tag}"))["files"]
+        marks += ready_mark(f"{name}@{tag}", FileRecord.from_wire(file))
     revision = driver.machine.placements.assignments("a")["copies"]
-    driver.ok(ops.ReportCopies("a", revision, ready=marks).to_wire())
-    driver.ok(ops.RegisterAgent("b", "b").to_wire())
+    driver.ok(ReportCopies("a", revision, ready=marks).to_wire())
+    driver.ok(RegisterAgent("b", "b").to_wire())
     for name in names:
-        driver.ok(ops.Tag(name, tag, 2, pointer=signed(2)).to_wire())
+        driver.ok(Tag(name, tag, 2, pointer=signed(2)).to_wire())
         for peer, step in (("a", "failed"), ("b", "ask")):
             said = peer, 1, f"{name}@{tag}", 2, content(f"{name}2"), step
-            driver.ok(ops.ReportSwitch(*said).to_wire())
+            driver.ok(ReportSwitch(*said).to_wire())
     for name in names[:TO_FETCH_MAX]:
-        driver.ok(ops.KeepVersion(name).to_wire())
+        driver.ok(KeepVersion(name).to_wire())
     reply = driver.machine.placements.assignments("b")
     assert len(reply["assignments"]) == most and "fallback" in reply["assignments"][0]
     assert len(msgpack.packb(reply)) < WireLimits().client_frame_bytes_max - 1_000
@@ -254,9 +265,9 @@ def test_a_row_that_is_forged_with_a_valid_value_loads():
 def closed():
     """Bob has no role in the namespace, and his agent is z."""
     driver = Audited(ANN)
-    driver.ok(ops.CreateNamespace("team").to_wire())
+    driver.ok(CreateNamespace("team").to_wire())
     hosts = switching(driver=driver)
-    hosts.ok(ops.CloseNamespace("team"))
+    hosts.ok(CloseNamespace("team"))
     driver.become(BOB)
     hosts.register("z")
     return hosts
@@ -266,30 +277,30 @@ def test_an_agent_learns_nothing_of_a_closed_namespace_and_cannot_halt_its_rollo
     hosts = closed()
     for step in ("ask", "failed"):
         assert hosts.say("z", step, down=True) == {}
-    assert hosts.ok(ops.ReportRunning("z", 1, NAME, runs=2, down=True)) == {"turn": {}}
+    assert hosts.ok(ReportRunning("z", 1, NAME, runs=2, down=True)) == {"turn": {}}
     assert hosts.held("z") == [] and hosts.halted_at() is None
-    assert hosts.driver.query(ops.ReadSwitches())["rollouts"][0]["down"] == 0
+    assert hosts.driver.query(ReadSwitches())["rollouts"][0]["down"] == 0
 
 
 def test_a_publisher_without_a_role_cannot_see_skip_or_preheat():
     hosts = closed()
-    assert hosts.machine.query(ops.ReadSwitches(), Actor(*BOB))["rollouts"] == []
+    assert hosts.machine.query(ReadSwitches(), Actor(*BOB))["rollouts"] == []
     with pytest.raises(NotFound):
-        hosts.machine.query(ops.ReadRollout(NAME), Actor(*BOB))
-    for operation in (ops.SkipHost(NAME, "host-a"), ops.Preheat(NAME)):
+        hosts.machine.query(ReadRollout(NAME), Actor(*BOB))
+    for operation in (SkipHost(NAME, "host-a"), Preheat(NAME)):
         assert hosts.refused(operation)[0] == "forbidden"
 
 
 def test_an_agent_that_loses_its_right_in_its_turn_learns_of_no_later_version():
     driver = Audited(ANN)
-    driver.ok(ops.CreateNamespace("team").to_wire())
+    driver.ok(CreateNamespace("team").to_wire())
     hosts = Hosts(driver=driver)
     hosts.tag(2)
     driver.become(BOB)
     hosts.register("z")
     assert hosts.asks("z")
     driver.become(ANN)
-    hosts.ok(ops.CloseNamespace("team"))
+    hosts.ok(CloseNamespace("team"))
     hosts.tag(3)
     assert hosts.assignments("z")["assignments"] == [] and hosts.held("z") == []
     assert not hosts.asks("a")

@@ -11,9 +11,14 @@ from audited_machine import ANN, BOB
 from further_cases import extended
 from machine_driver import content, publish
 
-from tracker_raft.machine import TrackerMachine
-from tracker_raft.protocol import commands as ops
+from tracker_raft.fleet.protocol.agents import ReadAgents
+from tracker_raft.fleet.protocol.copies import Drain, RegisterAgent
+from tracker_raft.fleet.protocol.placements import AddPlacement, EndPlacement
+from tracker_raft.fleet.protocol.turns import ReportTurn, RetryRollout
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.protocol.entries import pack_entry, pack_operation
+from tracker_raft.protocol.namespaces import CloseNamespace, CreateNamespace
+from tracker_raft.protocol.retention import Tag, Untag
 
 NAME = "team/m@stable"
 PEERS = "abcdefgh"
@@ -34,7 +39,7 @@ class History:
         opened = self.apply([(0, {"op": "open_session", "by": by}) for by in (ANN, BOB)])
         self.ann, self.bob = (reply["ok"]["session"] for reply in opened)
         first = [publish("team/m", version, replace=True) for version in "123"]
-        first = [ops.CreateNamespace("team").to_wire(), *first]
+        first = [CreateNamespace("team").to_wire(), *first]
         self.apply([(self.ann, body) for body in first])
 
     def apply(self, writes):
@@ -59,21 +64,21 @@ class History:
             if row and row.has_turn:
                 step = one(["done", "done", "ask", step, "failed" if row.is_failure else "done"])
             said = peer, self.runs[peer], NAME, version, content(str(version)), step
-            return session, ops.ReportTurn(*said, serial=self.seq).to_wire()
+            return session, ReportTurn(*said, serial=self.seq).to_wire()
         if kind < 0.82:
             self.runs[peer] += self.random.random() < 0.1
             zone = "ab"[(PEERS.index(peer) + (self.random.random() < 0.1)) % 2]
             lease = {"lease_ms": one([1_000, 60_000, 60_000]), "run": self.runs[peer]}
-            return session, ops.RegisterAgent(peer, peer, f"zone={zone}", **lease).to_wire()
+            return session, RegisterAgent(peer, peer, f"zone={zone}", **lease).to_wire()
         pace = one([(0, 0), (1, 0), (1, 0), (2, 0), (0, 34), (0, 50)])
         ttl_ms = one([0, 0, 0, 3_000])
         writes = [
-            *[ops.AddPlacement(NAME, one(SELECTORS), one([0, 0, 3]), ttl_ms, True, *pace)] * 4,
-            ops.EndPlacement(NAME, one(SELECTORS)),
-            *[ops.RetryRollout(NAME)] * 4,
-            *[ops.Tag("team/m", "stable", one([1, 2, 2, 2, 3]))] * 3,
-            ops.CloseNamespace("team", one([True, False])),
-            one([ops.Untag("team/m", "stable"), *[ops.Drain(peer, undo=one([True, False]))] * 3]),
+            *[AddPlacement(NAME, one(SELECTORS), one([0, 0, 3]), ttl_ms, True, *pace)] * 4,
+            EndPlacement(NAME, one(SELECTORS)),
+            *[RetryRollout(NAME)] * 4,
+            *[Tag("team/m", "stable", one([1, 2, 2, 2, 3]))] * 3,
+            CloseNamespace("team", one([True, False])),
+            one([Untag("team/m", "stable"), *[Drain(peer, undo=one([True, False]))] * 3]),
         ]
         return self.ann, one(writes).to_wire()
 
@@ -85,7 +90,7 @@ class History:
         return {peer: row for peer, row in found.items() if row}
 
     def live(self):
-        agents = self.machine.query(ops.ReadAgents())["agents"]
+        agents = self.machine.query(ReadAgents())["agents"]
         return {row["peer"] for row in agents if row["state"] == "live"}
 
     def paces(self):

@@ -9,13 +9,16 @@ from machine_driver import Driver, content, publish
 from tracker_raft.errors import BadRequest, Damaged, Unsupported
 from tracker_raft.fleet.machine.legacy.rollouts5 import turns
 from tracker_raft.fleet.machine.legacy.rollouts5.rows import TurnRow
-from tracker_raft.fleet.protocol.turns import parse_at_once
-from tracker_raft.machine import TrackerMachine
+from tracker_raft.fleet.protocol.copies import RegisterAgent, ReportCopies
+from tracker_raft.fleet.protocol.placements import AddPlacement, EndPlacement, ReadRollout
+from tracker_raft.fleet.protocol.turns import ReadSwitches, ReportTurn, RetryRollout, parse_at_once
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.origins.protocol.placed_repos import repo_name
-from tracker_raft.protocol import commands as ops
+from tracker_raft.protocol.access import Actor
+from tracker_raft.protocol.retention import Tag
 
 NAME = "team/m@stable"
-RETRY = ops.RetryRollout(NAME).to_wire()
+RETRY = RetryRollout(NAME).to_wire()
 
 
 class Hosts:
@@ -33,13 +36,13 @@ class Hosts:
         self.place(**(pace or {"at_once": 1}))
 
     def tag(self, version):
-        self.driver.ok(ops.Tag("team/m", "stable", version).to_wire())
+        self.driver.ok(Tag("team/m", "stable", version).to_wire())
 
     def place(self, **fields):
-        return self.driver.ok(ops.AddPlacement(NAME, **fields).to_wire())
+        return self.driver.ok(AddPlacement(NAME, **fields).to_wire())
 
     def register(self, peer, labels="", run=1, lease_ms=60_000):
-        said = ops.RegisterAgent(peer, f"host-{peer}", labels, lease_ms=lease_ms, run=run)
+        said = RegisterAgent(peer, f"host-{peer}", labels, lease_ms=lease_ms, run=run)
         self.driver.ok(said.to_wire())
 
     def say(self, peer, step="ask", version=2, run=1, **more):
@@ -52,14 +55,14 @@ class Hosts:
         return self.machine.placements.assignments(peer)["assignments"][0].get("turn", {})
 
     def rollout(self):
-        return self.driver.query(ops.ReadRollout(NAME))
+        return self.driver.query(ReadRollout(NAME))
 
     def switches(self):
         return {row["peer"]: row["switch"] for row in self.rollout()["hosts"] if "switch" in row}
 
 
 def turn(peer, step="ask", version=2, run=1, **more):
-    return ops.ReportTurn(peer, run, NAME, version, content(str(version)), step, **more).to_wire()
+    return ReportTurn(peer, run, NAME, version, content(str(version)), step, **more).to_wire()
 
 
 def test_a_free_place_wakes_the_next_host_and_no_other():
@@ -100,7 +103,7 @@ def test_a_failure_halts_until_a_retry_also_when_its_host_is_forgotten():
     hosts.register("b")
     assert "a" not in [row["peer"] for row in hosts.rollout()["hosts"]]
     assert hosts.say("b")["halted"] and not hosts.gets("b")
-    assert hosts.driver.query(ops.ReadSwitches())["rollouts"] == [
+    assert hosts.driver.query(ReadSwitches())["rollouts"] == [
         {"name": NAME, "version": 2, "at_once": 1, "queued": 1, "switching": 0, "failed": 1}
         | {"halted": True, "failure": halt}
     ]
@@ -138,7 +141,7 @@ def test_a_halted_rollout_keeps_its_limit():
     """Broken: a script that repeats a plain ``place`` sends the broken version to all hosts."""
     hosts = Hosts()
     hosts.say("a", "failed")
-    code, message = hosts.driver.refused(ops.AddPlacement(NAME).to_wire())
+    code, message = hosts.driver.refused(AddPlacement(NAME).to_wire())
     assert code == "conflict" and "halted at host-a" in message
     hosts.place(at_once=3)
     assert not hosts.gets("b")
@@ -191,8 +194,8 @@ def test_placing_again_keeps_the_turns_and_unplacing_clears_them():
     assert hosts.place(at_once=2)["placement"]["at_once"] == 2
     assert [hosts.gets(peer) for peer in "bc"] == [True, False]
     hosts.say("a", "failed")
-    hosts.driver.ok(ops.EndPlacement(NAME).to_wire())
-    assert hosts.driver.query(ops.ReadSwitches())["rollouts"] == []
+    hosts.driver.ok(EndPlacement(NAME).to_wire())
+    assert hosts.driver.query(ReadSwitches())["rollouts"] == []
     assert hosts.driver.refused(RETRY)[0] == "not_found"
 
 
@@ -201,7 +204,7 @@ def test_a_ready_mark_does_not_count_while_the_host_switches_away():
     hosts = Hosts("a")
     mark = hosts.machine.placements.due((NAME, "")).mark
     revision = hosts.machine.placements.assignments("a")["copies"]
-    hosts.driver.ok(ops.ReportCopies("a", revision, (content("2"),), ready=mark).to_wire())
+    hosts.driver.ok(ReportCopies("a", revision, (content("2"),), ready=mark).to_wire())
     hosts.tag(3)
     assert hosts.gets("a", 3)
     hosts.tag(2)
@@ -223,7 +226,7 @@ def test_only_hosts_of_the_placement_can_halt_it_and_only_publishers_retry():
     hosts.register("stranger", "gpu=a")
     assert hosts.say("stranger", "failed") == hosts.say("stranger") == {}
     assert driver.refused(RETRY)[0] == "forbidden"
-    assert hosts.machine.query(ops.ReadSwitches(), ops.Actor(*BOB))["rollouts"] == []
+    assert hosts.machine.query(ReadSwitches(), Actor(*BOB))["rollouts"] == []
     driver.become(ANN)
     assert driver.ok(RETRY) == {"cleared": 1}
     rows = hosts.machine.newest_actions(10, 0)
@@ -237,7 +240,7 @@ def test_a_restored_backup_keeps_the_pace_and_the_halt():
     assert [hosts.gets(peer) for peer in "abc"] == [True, True, False]
     hosts.say("a", "returning", message="no")
     restored = TrackerMachine.restore(hosts.machine.for_new_cluster(1_000).snapshot())
-    (found,) = restored.query(ops.ReadSwitches())["rollouts"]
+    (found,) = restored.query(ReadSwitches())["rollouts"]
     assert [found[key] for key in ("at_once", "queued", "switching", "failed")] == [2, 0, 0, 1]
     assert found["halted"]
 
@@ -255,11 +258,11 @@ def test_an_older_cluster_refuses_a_pace_and_names_the_cure():
     driver = Driver()
     driver.raw(0, 0, 0, {"op": "raise_version", "version": 4})
     driver.ok(publish("m", "1"))
-    code, message = driver.refused(ops.AddPlacement("m", at_once=1).to_wire())
+    code, message = driver.refused(AddPlacement("m", at_once=1).to_wire())
     assert code == "unsupported" and "Upgrade all trackers to release 0.4.0" in message
     assert driver.refused(turn("a"))[0] == "unsupported"
     with pytest.raises(Unsupported):
-        driver.query(ops.ReadSwitches())
+        driver.query(ReadSwitches())
 
 
 @pytest.mark.parametrize("value", [0, -1, True, 1.5, "", "0%", "101%", "2.5%", "x", 10_001])
@@ -271,9 +274,9 @@ def test_an_invalid_pace_is_refused(value):
 def test_a_pace_is_hosts_or_a_share_of_a_name_with_versions():
     assert [*map(parse_at_once, (3, "3", "25%"))] == [(3, 0), (3, 0), (0, 25)]
     with pytest.raises(BadRequest, match="one of them"):
-        ops.AddPlacement("m", at_once=1, at_once_percent=1)
+        AddPlacement("m", at_once=1, at_once_percent=1)
     with pytest.raises(BadRequest, match="hf://org/model"):
-        ops.AddPlacement(repo_name("hf://org/model"), at_once=1)
+        AddPlacement(repo_name("hf://org/model"), at_once=1)
 
 
 @pytest.mark.parametrize("field", TurnRow._fields)

@@ -7,7 +7,7 @@ from audited_machine import Audited, pages
 from fleet.placement_driver import assigned, place, report, unplace
 from machine_driver import Driver, publish
 
-from tracker_raft.machine import TrackerMachine
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.versions import RAISE_VERSION
 
 WIDE = "gpu=NVIDIA H200,site=zürich"

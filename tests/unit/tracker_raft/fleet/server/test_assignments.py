@@ -11,9 +11,9 @@ from manual_loop import Loop
 
 from tracker_raft.errors import NotFound, ShuttingDown
 from tracker_raft.fleet.protocol.assignment_changes import KnownRows
+from tracker_raft.fleet.protocol.placements import AwaitAssignments
 from tracker_raft.fleet.server.assignments import AssignmentBoard
-from tracker_raft.machine import TrackerMachine
-from tracker_raft.protocol.commands import AwaitAssignments
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.support.boundary import Boundary
 
 

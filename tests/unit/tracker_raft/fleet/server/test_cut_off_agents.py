@@ -4,9 +4,15 @@ import pytest
 from machine_driver import Driver, content, join, publish
 
 from tracker_raft.config import Address
-from tracker_raft.fleet.protocol.agents import AgentReport, FetchState
+from tracker_raft.fleet.protocol.agents import AgentReport, FetchState, ReportAgent
+from tracker_raft.fleet.protocol.copies import (
+    KeepVersion,
+    ReadHeldCopies,
+    RegisterAgent,
+    ReportCopies,
+)
 from tracker_raft.fleet.server.reach import CUT_OFF, Reach
-from tracker_raft.protocol import commands as ops
+from tracker_raft.protocol.swarm import Join, Leave, Peers
 from tracker_raft.server.loopback_peers import reachable
 
 TRACKER, OTHER, LOOPBACK = "10.0.0.1", "10.0.0.2", "127.0.1.1:7100"
@@ -21,16 +27,16 @@ class Cluster(Driver):
         self.raw(0, 0, 0, {"op": "raise_version", "version": 5})
         self.reach = Reach(lambda: self.machine, Address("0.0.0.0", 1), TRACKER.__eq__)
         self.ok(publish("m", "one", size=100))
-        self.ok(ops.RegisterAgent("a", "a").to_wire())
-        self.ok(ops.KeepVersion("m@v1", copies=1).to_wire())
+        self.ok(RegisterAgent("a", "a").to_wire())
+        self.ok(KeepVersion("m@v1", copies=1).to_wire())
 
     def pusher_at(self, host):
         self.ok(join("pusher", "one", address=f"{host}:1", complete=True))
 
     def stores(self, is_near, address=LOOPBACK):
-        self.ok(self.reach.join(ops.Join("a", address, ONE, complete=True), is_near).to_wire())
-        revision = self.query(ops.ReadHeldCopies("a"))["revision"]
-        self.ok(ops.ReportCopies("a", revision, (ONE,), (), 1000).to_wire())
+        self.ok(self.reach.join(Join("a", address, ONE, complete=True), is_near).to_wire())
+        revision = self.query(ReadHeldCopies("a"))["revision"]
+        self.ok(ReportCopies("a", revision, (ONE,), (), 1000).to_wire())
 
     @property
     def counts(self):
@@ -54,7 +60,7 @@ def test_when_a_copy_on_loopback_counts(address, is_near, pusher, counts):
     cluster.stores(is_near, address)
     assert cluster.counts is counts
     own = AgentReport(content("other"), FetchState.FETCHING)
-    logged = cluster.reach.report(ops.ReportAgent("a", "a", reports=(own,)), is_near).reports
+    logged = cluster.reach.report(ReportAgent("a", "a", reports=(own,)), is_near).reports
     failure = AgentReport(ONE, FetchState.FAILED, message=CUT_OFF)
     assert logged == ((own,) if counts else (failure, own))
 
@@ -64,7 +70,7 @@ def test_the_failure_of_a_cut_off_agent_has_a_code_beside_those_of_the_agent():
     cluster.pusher_at("10.0.0.9")
     cluster.stores(False)
     own = AgentReport(content("other"), FetchState.FAILED)
-    said = ops.ReportAgent("a", "a", reports=(own,), codes=((own.content, "no_room"),))
+    said = ReportAgent("a", "a", reports=(own,), codes=((own.content, "no_room"),))
     assert cluster.reach.report(said, False).codes == (*said.codes, (ONE, "unreachable"))
 
 
@@ -76,7 +82,7 @@ def test_an_agent_joins_again_when_the_verdict_changes():
     assert not reach.must_lapse("a", True)
     cluster.pusher_at(OTHER)
     assert reach.must_lapse("a", True)
-    cluster.ok(ops.Leave("a").to_wire())
+    cluster.ok(Leave("a").to_wire())
     cluster.stores(True)
     assert not (cluster.counts or reach.must_lapse("a", True) or reach.must_join_again("a", True))
     cluster.pusher_at(TRACKER)
@@ -91,11 +97,11 @@ def test_only_callers_on_this_machine_get_loopback_addresses_in_a_network():
     cluster.stores(True)
 
     def given(is_near):
-        found = reachable(cluster.query(ops.Peers(ONE)), cluster.machine, is_near)
+        found = reachable(cluster.query(Peers(ONE)), cluster.machine, is_near)
         return [one["peer"] for one in found["peers"]], found["total"]
 
     assert given(False) == (["a"], 1)
     cluster.pusher_at(OTHER)
     assert (given(False), given(True)) == ((["pusher"], 1), (["a", "pusher"], 2))
-    cluster.ok(ops.Leave("pusher").to_wire())
+    cluster.ok(Leave("pusher").to_wire())
     assert given(False) == (["a"], 1)

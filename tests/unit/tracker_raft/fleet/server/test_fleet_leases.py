@@ -10,11 +10,13 @@ from machine_driver import Driver, content, join, publish
 
 from tracker_raft.config import Address, Member, NodeConfig
 from tracker_raft.errors import Busy, NoLeader
+from tracker_raft.fleet.protocol.agents import ReadAgents
+from tracker_raft.fleet.protocol.placements import ReadRollout
 from tracker_raft.fleet.server import progress
-from tracker_raft.machine import TrackerMachine
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.node.tracker import TrackerServices
-from tracker_raft.protocol.commands import Level, ReadAgents, ReadRollout
 from tracker_raft.protocol.entries import unpack_operation
+from tracker_raft.protocol.operation import Level
 from tracker_raft.server import outage
 from tracker_raft.server.requests import OVERLOAD
 from tracker_raft.server.server import Server

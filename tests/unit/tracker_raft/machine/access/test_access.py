@@ -10,10 +10,9 @@ from machine_driver import Driver, content, publish
 
 from tracker_raft.config import MachineLimits
 from tracker_raft.errors import from_wire
-from tracker_raft.machine import TrackerMachine
 from tracker_raft.machine.access.keys import DAY_MS, ENDED_MAX, KEPT_MS, RENEWABLE_MS
-from tracker_raft.protocol.access import TRACKER_DAYS
-from tracker_raft.protocol.commands import Keys, Tokens
+from tracker_raft.machine.tracker_machine import TrackerMachine
+from tracker_raft.protocol.access import TRACKER_DAYS, Keys, Tokens
 from tracker_raft.protocol.revocation import is_revocation
 from tracker_raft.versions import KEYS_RENEWABLE_SINCE
 

@@ -10,9 +10,9 @@ from machine_driver import content, publish, publish_many
 
 from tracker_raft.config import MachineLimits
 from tracker_raft.errors import Forbidden
-from tracker_raft.machine import TrackerMachine
-from tracker_raft.protocol.access import Actor
-from tracker_raft.protocol.commands import Keys, ReadQuota
+from tracker_raft.machine.tracker_machine import TrackerMachine
+from tracker_raft.protocol.access import Actor, Keys
+from tracker_raft.protocol.quotas import ReadQuota
 
 
 def quota(key: str = "", **limits: int) -> dict[str, Any]:

@@ -9,10 +9,10 @@ from audited_machine import ANN, BOB, Audited, pages
 from machine_driver import content, join, publish, publish_many
 
 from tracker_raft.config import MachineLimits
-from tracker_raft.machine import TrackerMachine
 from tracker_raft.machine.access.audit import PAGE_ROWS
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.protocol.access import Actor
-from tracker_raft.protocol.commands import Audit, NoteAction
+from tracker_raft.protocol.audit import Audit, NoteAction
 
 
 def test_every_change_says_who_made_it() -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from machine_driver import Driver, content, rollover
 
-from tracker_raft.machine import TrackerMachine
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.protocol.access import IdentityMode
 
 N1 = content("n1").hex()

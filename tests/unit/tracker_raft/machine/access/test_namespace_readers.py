@@ -7,8 +7,8 @@ from tracker_raft.config import MachineLimits
 from tracker_raft.errors import NotFound
 from tracker_raft.machine.access.namespaces import NamespaceTable
 from tracker_raft.machine.snapshot.digest import Digest
-from tracker_raft.protocol import commands as ops
 from tracker_raft.protocol.access import Actor
+from tracker_raft.protocol.namespaces import CloseNamespace, Namespaces
 from tracker_raft.versions import NEWEST, Features
 
 OWNER, STRANGER = Actor(*ANN), Actor(*BOB)
@@ -19,7 +19,7 @@ def table():
     table = NamespaceTable(MachineLimits(), Digest(), Features(NEWEST))
     for name in ("closed", "open"):
         table.create(name, OWNER.key, OWNER, has_names=False)
-    table.close(ops.CloseNamespace("closed"), OWNER)
+    table.close(CloseNamespace("closed"), OWNER)
     return table
 
 
@@ -44,5 +44,5 @@ def test_nobody_leaves_an_unknown_namespace(table):
 
 
 def test_the_last_page_repeats_nothing_and_announces_no_more(table):
-    page = table.page(ops.Namespaces(after="closed", limit=1), OWNER)
+    page = table.page(Namespaces(after="closed", limit=1), OWNER)
     assert ([one["namespace"] for one in page["namespaces"]], page["more"]) == (["open"], False)

@@ -10,19 +10,14 @@ from machine_driver import content, join, publish, publish_many
 
 from tracker_raft.config import MachineLimits
 from tracker_raft.errors import P2PError
-from tracker_raft.machine import TrackerMachine
 from tracker_raft.machine.access.namespaces import NamespaceTable
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.protocol.access import Actor
-from tracker_raft.protocol.commands import (
-    List,
-    Lookup,
-    NamespaceMembers,
-    Namespaces,
-    Operation,
-    Peers,
-    SetOwnRetention,
-    Versions,
-)
+from tracker_raft.protocol.files import List, Lookup, Versions
+from tracker_raft.protocol.namespaces import NamespaceMembers, Namespaces
+from tracker_raft.protocol.operation import Operation
+from tracker_raft.protocol.retention import SetOwnRetention
+from tracker_raft.protocol.swarm import Peers
 
 BOSS = "operator", "boss", content("boss").hex(), "10.0.0.1"
 

@@ -13,10 +13,16 @@ from signer import CLUSTER, Signer
 from tracker_raft.client.trust.delegation import end_of, to_pin
 from tracker_raft.client.trust.listing import ListChange, changed
 from tracker_raft.errors import BadRequest, LimitReached
-from tracker_raft.machine import TrackerMachine
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.protocol.access import Actor
-from tracker_raft.protocol.commands import Lookup, PublisherList, ReadPublishers, SignPublishers
-from tracker_raft.protocol.publishers import CHAIN_BYTES_MAX, LISTED_MAX
+from tracker_raft.protocol.files import Lookup
+from tracker_raft.protocol.publishers import (
+    CHAIN_BYTES_MAX,
+    LISTED_MAX,
+    PublisherList,
+    ReadPublishers,
+    SignPublishers,
+)
 
 ANN, BOB, EVE = SIGNERS = [Signer(seed) for seed in (1, 2, 3)]
 CLUSTERS = [CLUSTER.hex()]

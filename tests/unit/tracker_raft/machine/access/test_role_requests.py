@@ -9,10 +9,11 @@ from audited_machine import ANN, BOB, Audited
 from machine_driver import content, publish
 
 from tracker_raft.config import MachineLimits
-from tracker_raft.machine import TrackerMachine
 from tracker_raft.machine.access.role_requests import ENDED_MAX
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.protocol.access import Actor
-from tracker_raft.protocol.commands import NamespaceMembers, RoleRequests
+from tracker_raft.protocol.namespaces import NamespaceMembers
+from tracker_raft.protocol.role_requests import RoleRequests
 
 BOSS = "operator", "boss", content("boss").hex(), "10.0.0.1"
 TTL_MS = MachineLimits().role_request_ttl_ms

@@ -6,10 +6,10 @@ from typing import Any
 
 from machine_driver import Driver, content, rollover
 
-from tracker_raft.machine import TrackerMachine
 from tracker_raft.machine.access.keys import DAY_MS
 from tracker_raft.machine.access.rollover import ACCEPTED_MS, Rollover
-from tracker_raft.protocol.commands import Tokens
+from tracker_raft.machine.tracker_machine import TrackerMachine
+from tracker_raft.protocol.access import Tokens
 
 N1, N2, N3, N4, ANN = (content(name).hex() for name in ("n1", "n2", "n3", "n4", "ann"))
 NEW, OTHER = content("new"), content("other")

@@ -9,11 +9,18 @@ from machine_driver import Driver, content, join, publish
 from signer import Signer
 
 from tracker_raft.errors import Damaged
-from tracker_raft.machine import TrackerMachine
+from tracker_raft.fleet.protocol.copies import ReadHeldCopies, RegisterAgent, ReportCopies
+from tracker_raft.fleet.protocol.placements import AddPlacement
+from tracker_raft.fleet.protocol.staging import CommitStage, Stage
 from tracker_raft.machine.names.history import unpack
-from tracker_raft.protocol import commands as ops
+from tracker_raft.machine.tracker_machine import TrackerMachine
+from tracker_raft.origins.protocol.operations import BindOrigin, ReadOrigin
 from tracker_raft.protocol import wire
+from tracker_raft.protocol.batches import NewFile, NextVersions, PublishMany
 from tracker_raft.protocol.entries import pack_entry, pack_operation
+from tracker_raft.protocol.files import List, Lookup, Publish, Versions
+from tracker_raft.protocol.records import FileRecord
+from tracker_raft.protocol.retention import Tag
 from tracker_raft.versions import META_SINCE
 
 NOW_MS = 1_700_000_000_000
@@ -36,16 +43,16 @@ class Dated(Driver):
         return self.machine.apply(self.index, pack_entry(at_ms, packed, None, NOW_MS))
 
     def record(self, reference="m"):
-        return ops.FileRecord.from_wire(self.query(ops.Lookup(reference))["files"][0])
+        return FileRecord.from_wire(self.query(Lookup(reference))["files"][0])
 
     def do(self, operation):
         return self.ok(operation.to_wire())
 
     def agent_holds(self, label):
-        self.do(ops.RegisterAgent("a", "a", "", 0, 1000))
+        self.do(RegisterAgent("a", "a", "", 0, 1000))
         self.ok(join("a", label, complete=True))
-        revision = self.query(ops.ReadHeldCopies("a"))["revision"]
-        self.do(ops.ReportCopies("a", revision, (content(label),), (), 1000))
+        revision = self.query(ReadHeldCopies("a"))["revision"]
+        self.do(ReportCopies("a", revision, (content(label),), (), 1000))
 
 
 def about(record):
@@ -55,18 +62,18 @@ def about(record):
 def test_every_read_shows_them_and_a_snapshot_keeps_them():
     driver = Dated()
     reply = driver.ok(publish("m", "1", meta="step=1"))
-    driver.do(ops.Tag("m", "stable", 1))
+    driver.do(Tag("m", "stable", 1))
     driver.ok(publish("m", "2", meta="step=2", replace=True))
     loaded = TrackerMachine.restore(driver.machine.snapshot())
     for machine in (driver.machine, loaded, loaded.for_new_cluster(1000)):
         rows = [
             reply["file"],
-            *machine.query(ops.Lookup("m@stable"))["files"],
-            *machine.query(ops.Lookup(content=content("1")))["files"],
-            *machine.query(ops.Versions("m"))["files"],
-            *machine.query(ops.List())["files"],
+            *machine.query(Lookup("m@stable"))["files"],
+            *machine.query(Lookup(content=content("1")))["files"],
+            *machine.query(Versions("m"))["files"],
+            *machine.query(List())["files"],
         ]
-        found = [about(ops.FileRecord.from_wire(row)) for row in rows]
+        found = [about(FileRecord.from_wire(row)) for row in rows]
         assert found == [(NOW_MS, "ann", {"step": step}) for step in "111122"]
     changes = [about(unpack(one).file) for one in loaded.changes.since((0, 0))]
     assert changes == [(NOW_MS, "ann", {"step": step}) for step in "112"]
@@ -93,8 +100,8 @@ def test_only_other_metadata_makes_a_version_of_unchanged_files():
 
 def test_a_batch_follows_the_same_rule_for_all_files_or_none():
     def batch(step, replace):
-        files = [ops.NewFile(one, content("1"), 10, 100, 524288, replace=replace) for one in "mn"]
-        return ops.PublishMany.of(files, f"step={step}")
+        files = [NewFile(one, content("1"), 10, 100, 524288, replace=replace) for one in "mn"]
+        return PublishMany.of(files, f"step={step}")
 
     driver = Dated()
     driver.ok(publish("m", "1", meta="step=1"))
@@ -111,16 +118,16 @@ def test_an_older_cluster_applies_an_entry_as_the_release_that_knows_no_metadata
     described.ok(publish("m", "1", meta=7))
     assert plain.machine.state_hash == described.machine.state_hash
     assert about(described.record()) == (0, "", {})
-    assert "meta" not in described.query(ops.NextVersions(()))
+    assert "meta" not in described.query(NextVersions(()))
 
 
 def test_two_pushes_of_one_content_each_get_their_metadata():
     def stage(push):
         wish = {"copies": 1, "meta": f"step={push}"}
-        return driver.do(ops.Stage("m", content("1"), push, 10, 100, 524288, **wish))["file"]
+        return driver.do(Stage("m", content("1"), push, 10, 100, 524288, **wish))["file"]
 
     def commit(push):
-        return ops.CommitStage("m", content("1"), push, meta=f"step={push}").to_wire()
+        return CommitStage("m", content("1"), push, meta=f"step={push}").to_wire()
 
     driver = Dated()
     driver.agent_holds("1")
@@ -159,21 +166,21 @@ def test_a_failure_on_other_metadata_halts_the_rollout_and_can_be_undone(meta, i
 
 def test_a_binding_keeps_its_metadata_for_the_reader_also_after_a_restore():
     driver = Dated()
-    driver.do(ops.BindOrigin("m", "https://example.org/m", meta="step=1"))
-    other = ops.BindOrigin("m", "https://example.org/m", meta="step=2")
+    driver.do(BindOrigin("m", "https://example.org/m", meta="step=1"))
+    other = BindOrigin("m", "https://example.org/m", meta="step=2")
     assert driver.refused(other.to_wire())[0] == "conflict"
     restored = TrackerMachine.restore(driver.machine.snapshot()).for_new_cluster(1000)
-    assert restored.query(ops.ReadOrigin("m"))["origin"]["meta"] == {"step": "1"}
+    assert restored.query(ReadOrigin("m"))["origin"]["meta"] == {"step": "1"}
 
 
 @pytest.mark.full
 def test_replies_fit_a_frame_with_the_longest_names_and_metadata():
     driver = Dated()
-    driver.do(ops.RegisterAgent("a", "a"))
+    driver.do(RegisterAgent("a", "a"))
     for number in range(500):
         name = f"{number:0500}"
         driver.ok(publish(name, "1", meta=LONGEST))
-        driver.do(ops.AddPlacement(name))
+        driver.do(AddPlacement(name))
     found, _ = driver.machine.changes.read("", (0, 0), 500)
     assigned = driver.machine.placements.assignments("a")
     for reply in ([unpack(one).to_wire() for one in found], assigned):
@@ -194,9 +201,9 @@ def test_a_snapshot_with_invalid_metadata_is_damaged(monkeypatch):
 def test_an_agent_looks_up_the_metadata_that_its_assignments_lack(monkeypatch):
     monkeypatch.setattr("tracker_raft.fleet.machine.placements.ASSIGNMENTS_BYTES_MAX", 0)
     client = MachineClient()
-    client.call(ops.Publish("m", content("1"), 10, 100, 524288, meta="step=1"))
-    client.call(ops.RegisterAgent("a", "a"))
-    client.call(ops.AddPlacement("m"))
+    client.call(Publish("m", content("1"), 10, 100, 524288, meta="step=1"))
+    client.call(RegisterAgent("a", "a"))
+    client.call(AddPlacement("m"))
     (assignment,) = client.assignments("a").assignments
     assert assignment.record.meta == {"step": "1"}
-    assert client.operations[-1] == ops.Lookup("m@v1")
+    assert client.operations[-1] == Lookup("m@v1")

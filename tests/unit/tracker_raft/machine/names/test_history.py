@@ -9,9 +9,9 @@ from machine_driver import Driver, content, publish
 
 from tracker_raft.config import MachineLimits
 from tracker_raft.errors import Compacted
-from tracker_raft.machine import TrackerMachine
 from tracker_raft.machine.names import history
 from tracker_raft.machine.names.history import unpack
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.protocol.changes import Change
 from tracker_raft.protocol.entries import pack_entry, pack_operation
 

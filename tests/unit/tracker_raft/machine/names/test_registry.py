@@ -11,7 +11,8 @@ from tracker_raft.config import MachineLimits
 from tracker_raft.errors import NotFound
 from tracker_raft.machine.names import registry
 from tracker_raft.machine.names.registry import HISTORY_BYTES_PAGE_MAX, LOOKUP_FILES_MAX
-from tracker_raft.protocol.commands import List, Lookup, Tag
+from tracker_raft.protocol.files import List, Lookup
+from tracker_raft.protocol.retention import Tag
 
 
 def versions(driver: Driver, label: str) -> list[tuple[str, int]]:

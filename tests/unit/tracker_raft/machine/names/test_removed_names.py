@@ -7,9 +7,14 @@ from machine_driver import content, publish, publish_many
 from signer import Signer
 from version_stories import DAY_MS, WALL_MS, Story, user
 
-from tracker_raft.machine import TrackerMachine
+from tracker_raft.fleet.protocol.staging import CommitStage, EndStage, Stage
 from tracker_raft.machine.names import removed
-from tracker_raft.protocol import commands as ops
+from tracker_raft.machine.tracker_machine import TrackerMachine
+from tracker_raft.origins.protocol.operations import BindOrigin
+from tracker_raft.protocol.batches import NextVersions
+from tracker_raft.protocol.files import Remove, Versions
+from tracker_raft.protocol.namespaces import CreateNamespace, DissolveNamespace
+from tracker_raft.protocol.retention import SetRetention
 from tracker_raft.versions import NEWEST, Features
 
 ANN = Signer(1)
@@ -22,7 +27,7 @@ def two_versions(version: int = NEWEST) -> Story:
 
 
 def numbers(log: Story, name: str = "m") -> list[int]:
-    return [one["version"] for one in log.query(ops.Versions(name))["files"]]
+    return [one["version"] for one in log.query(Versions(name))["files"]]
 
 
 def signed(version: int, time_ms: int) -> dict[str, object]:
@@ -30,22 +35,22 @@ def signed(version: int, time_ms: int) -> dict[str, object]:
 
 
 def by_name(log):
-    log.write(ops.Remove("m"))
+    log.write(Remove("m"))
 
 
 def newest_first(log):
-    log.write(ops.Remove("m@v2"), ops.Remove("m@v1"))
+    log.write(Remove("m@v2"), Remove("m@v1"))
 
 
 def by_the_sweep(log):
-    log.write(ops.SetRetention(None, 1_000, 1_000))
+    log.write(SetRetention(None, 1_000, 1_000))
     log.wait(*[1_000] * 4)
-    log.write(ops.SetRetention(None, 0, 0))
+    log.write(SetRetention(None, 0, 0))
 
 
 def with_its_namespace(log):
     log.act_as(user("ann")._replace(role="operator"))
-    for step in (ops.CreateNamespace("m"), ops.Remove("m"), ops.DissolveNamespace("m")):
+    for step in (CreateNamespace("m"), Remove("m"), DissolveNamespace("m")):
         log.ok(step.to_wire())
 
 
@@ -74,7 +79,7 @@ def by_a_push(log):
 
 
 def after_an_origin(log):
-    log.ok(ops.BindOrigin("m", "https://example.org/m").to_wire())
+    log.ok(BindOrigin("m", "https://example.org/m").to_wire())
     log.ok(publish("m", "x"))
 
 
@@ -99,7 +104,7 @@ def test_the_numbers_continue(lose, way):
     log = two_versions()
     lose(log)
     assert log.machine.counts()["files"] == 0
-    assert log.query(ops.NextVersions(("m",)))["next"] == [(3, 0)]
+    assert log.query(NextVersions(("m",)))["next"] == [(3, 0)]
     WAYS[way](log)
     assert numbers(log) == [3]
     assert TrackerMachine.restore(log.machine.snapshot()).state_hash == log.machine.state_hash
@@ -108,26 +113,26 @@ def test_the_numbers_continue(lose, way):
 def test_the_number_of_an_aborted_push_outlasts_the_name():
     log = two_versions()
     log.register("a")
-    log.ok(ops.Stage("m", content("3"), 1, 10, 100, 524_288, copies=1).to_wire())
-    log.write(ops.EndStage("m", content("3"), 1), ops.Remove("m"), publish("m", "x"))
+    log.ok(Stage("m", content("3"), 1, 10, 100, 524_288, copies=1).to_wire())
+    log.write(EndStage("m", content("3"), 1), Remove("m"), publish("m", "x"))
     assert numbers(log) == [4]
 
 
 def test_a_push_that_outlasts_the_name_does_not_lower_its_numbers():
     log = Story(NEWEST)
     log.register("a")
-    log.ok(ops.Stage("m", content("1"), 1, 10, 100, 524_288, copies=1).to_wire())
-    log.write(publish("m", "2"), ops.Remove("m"))
+    log.ok(Stage("m", content("1"), 1, 10, 100, 524_288, copies=1).to_wire())
+    log.write(publish("m", "2"), Remove("m"))
     log.hold("a", "1")
-    log.write(ops.CommitStage("m", content("1"), 1), publish("m", "x", replace=True))
+    log.write(CommitStage("m", content("1"), 1), publish("m", "x", replace=True))
     assert numbers(log) == [1, 3]
 
 
 def test_the_first_signature_must_follow_the_last_one_before_the_removal():
     """Broken: hosts take the version of a publisher with a slow clock for a rollback."""
     log = Story(NEWEST)
-    log.write(signed(1, 50), ops.Remove("m"))
-    assert log.query(ops.NextVersions(("m",)))["next"] == [(2, 50)]
+    log.write(signed(1, 50), Remove("m"))
+    assert log.query(NextVersions(("m",)))["next"] == [(2, 50)]
     for version, time_ms in ((1, 51), (2, 50)):
         assert log.refused(signed(version, time_ms))[0] == "outdated"
     assert log.ok(signed(2, 51))["created"]
@@ -135,7 +140,7 @@ def test_the_first_signature_must_follow_the_last_one_before_the_removal():
 
 def test_removing_a_name_frees_it_of_a_signature_from_the_far_future():
     log = Story(NEWEST)
-    log.write(signed(1, WALL_MS + 2 * DAY_MS), ops.Remove("m"))
+    log.write(signed(1, WALL_MS + 2 * DAY_MS), Remove("m"))
     assert log.ok(signed(2, WALL_MS))["created"]
 
 
@@ -144,9 +149,9 @@ def test_only_the_latest_removals_are_remembered(monkeypatch):
     monkeypatch.setattr(removed, "REMOVED_MAX", 2)
     log = Story(NEWEST)
     for name in "abac":
-        log.write(publish(name, "x"), ops.Remove(name))
+        log.write(publish(name, "x"), Remove(name))
         log.machine = TrackerMachine.restore(log.machine.snapshot())
-    assert log.query(ops.NextVersions(tuple("abc")))["next"] == [(3, 0), (1, 0), (2, 0)]
+    assert log.query(NextVersions(tuple("abc")))["next"] == [(3, 0), (1, 0), (2, 0)]
 
 
 def test_a_name_that_was_removed_before_the_version_rose_begins_again():

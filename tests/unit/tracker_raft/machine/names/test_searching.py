@@ -5,7 +5,7 @@ from audited_machine import ANN, BOB, Audited
 from machine_driver import Driver, publish
 
 from tracker_raft.protocol.access import Actor
-from tracker_raft.protocol.commands import List
+from tracker_raft.protocol.files import List
 
 
 @pytest.fixture(autouse=True)

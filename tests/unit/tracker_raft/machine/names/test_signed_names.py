@@ -10,9 +10,10 @@ from machine_driver import Driver, content, publish, publish_many
 from signer import NUMBERS, Signer
 
 from tracker_raft.errors import NotFound
-from tracker_raft.machine import TrackerMachine
 from tracker_raft.machine.names.history import unpack
-from tracker_raft.protocol.commands import List, Lookup, NextVersions, Versions
+from tracker_raft.machine.tracker_machine import TrackerMachine
+from tracker_raft.protocol.batches import NextVersions
+from tracker_raft.protocol.files import List, Lookup, Versions
 from tracker_raft.protocol.signatures import SIGNATURE_BYTES
 from tracker_raft.versions import NEWEST
 

@@ -9,20 +9,14 @@ from machine_driver import Driver, content, publish, publish_many
 
 from tracker_raft.config import MachineLimits
 from tracker_raft.errors import BadRequest, NotFound
-from tracker_raft.machine import TrackerMachine
 from tracker_raft.machine.names.history import unpack
 from tracker_raft.machine.names.registry import TAG_BYTES_PAGE_MAX
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.protocol.changes import Change
-from tracker_raft.protocol.commands import (
-    FileRecord,
-    List,
-    Lookup,
-    Remove,
-    Retention,
-    Tag,
-    Versions,
-    split_reference,
-)
+from tracker_raft.protocol.fields import split_reference
+from tracker_raft.protocol.files import List, Lookup, Remove, Versions
+from tracker_raft.protocol.records import FileRecord
+from tracker_raft.protocol.retention import Retention, Tag
 
 Body = dict[str, Any]
 

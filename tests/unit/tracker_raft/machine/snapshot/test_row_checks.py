@@ -9,9 +9,9 @@ import pytest
 from machine_driver import Driver, join, publish, publish_many, rollover
 
 from tracker_raft.errors import Damaged
-from tracker_raft.machine import TrackerMachine
 from tracker_raft.machine.snapshot import blocks as snapshot_format
-from tracker_raft.protocol.commands import List
+from tracker_raft.machine.tracker_machine import TrackerMachine
+from tracker_raft.protocol.files import List
 from tracker_raft.raft.startup.bootstrap import next_era
 
 ODD: tuple[Any, ...] = (

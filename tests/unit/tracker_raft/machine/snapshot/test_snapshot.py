@@ -11,11 +11,12 @@ import pytest
 from machine_driver import Driver, content, join, publish
 
 from tracker_raft.errors import Damaged, Unsupported
-from tracker_raft.machine import TrackerMachine
 from tracker_raft.machine.part import StatePart
 from tracker_raft.machine.snapshot import blocks as snapshot_format
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.protocol import wire
-from tracker_raft.protocol.commands import List, Lookup, Peers
+from tracker_raft.protocol.files import List, Lookup
+from tracker_raft.protocol.swarm import Peers
 
 EMPTY_HASH = TrackerMachine().state_hash
 

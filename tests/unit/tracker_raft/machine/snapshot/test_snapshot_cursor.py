@@ -10,10 +10,11 @@ from machine_driver import Driver, content, join, publish
 
 from tracker_raft.config import MachineLimits
 from tracker_raft.errors import Damaged
-from tracker_raft.machine import SnapshotCursor, TrackerMachine
 from tracker_raft.machine.snapshot import blocks as snapshot_format
-from tracker_raft.protocol.commands import Lookup
+from tracker_raft.machine.snapshot.cursor import SnapshotCursor
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.protocol.entries import pack_entry
+from tracker_raft.protocol.files import Lookup
 
 
 def remove(name: str) -> dict[str, Any]:

@@ -5,8 +5,8 @@ import random
 import pytest
 from machine_driver import Driver, content, join
 
-from tracker_raft.machine import TrackerMachine
-from tracker_raft.protocol.commands import Peers
+from tracker_raft.machine.tracker_machine import TrackerMachine
+from tracker_raft.protocol.swarm import Peers
 
 
 def page(driver, zone, **more):

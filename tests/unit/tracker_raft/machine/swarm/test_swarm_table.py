@@ -8,10 +8,10 @@ import pytest
 from machine_driver import Driver, content, join
 
 from tracker_raft.config import MachineLimits
-from tracker_raft.machine import TrackerMachine
 from tracker_raft.machine.swarm import swarm_table
-from tracker_raft.protocol.commands import Peers
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.protocol.entries import pack_entry
+from tracker_raft.protocol.swarm import Peers
 from tracker_raft.versions import RAISE_VERSION, SWARMS_BOUNDED
 
 

@@ -8,11 +8,11 @@ from typing import Any
 import pytest
 from machine_driver import Driver, content, join, publish, publish_many
 
-from tracker_raft.machine import TrackerMachine
 from tracker_raft.machine.names.history import unpack
 from tracker_raft.machine.swarm.sweep import SLICE_GAP_MS, SLICE_NAMES, SLICE_REMOVALS
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.protocol.changes import Change
-from tracker_raft.protocol.commands import List, Lookup
+from tracker_raft.protocol.files import List, Lookup
 
 Body = dict[str, Any]
 PASS_MS = 1_000

@@ -8,9 +8,9 @@ from peer.origins.draft import draft_of, part_pieces_for
 from peer.origins.files import OriginFile
 from tracker_raft.config import MIB, MachineLimits
 from tracker_raft.errors import NotFound
-from tracker_raft.machine import TrackerMachine
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.origins.protocol.hashed_files import hashed_draft, hashed_name, version_of
-from tracker_raft.protocol.commands import Origins, ReadOrigin
+from tracker_raft.origins.protocol.operations import Origins, ReadOrigin
 
 
 def at_version(version, **limits):

@@ -10,9 +10,13 @@ from machine_driver import Driver, content, join, publish
 
 from tracker_raft.config import MachineLimits
 from tracker_raft.errors import BadRequest, NotFound
-from tracker_raft.machine import TrackerMachine
+from tracker_raft.fleet.protocol.placements import ReadRollout
+from tracker_raft.machine.tracker_machine import TrackerMachine
+from tracker_raft.origins.protocol.operations import Origins, ReadOrigin
 from tracker_raft.protocol.access import Actor
-from tracker_raft.protocol.commands import Lookup, Origins, Peers, ReadOrigin, ReadRollout, parse
+from tracker_raft.protocol.files import Lookup
+from tracker_raft.protocol.operation_list import parse
+from tracker_raft.protocol.swarm import Peers
 
 URL = "https://example.org/a.bin"
 LIMITS = MachineLimits()

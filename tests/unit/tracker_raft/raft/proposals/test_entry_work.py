@@ -7,10 +7,10 @@ import pytest
 from proposals_driver import Tracker
 
 from tracker_raft.errors import Busy
-from tracker_raft.machine import LOG_OPERATIONS
-from tracker_raft.protocol.commands import COSTS
+from tracker_raft.machine.operations import LOG_OPERATIONS
 from tracker_raft.protocol.costs import SMALL
 from tracker_raft.protocol.entries import pack_operation
+from tracker_raft.protocol.operation_list import COSTS
 
 
 def leader(names):

@@ -15,13 +15,13 @@ from tracker_raft.config import RaftTiming
 from tracker_raft.errors import BadRequest, UnknownOperation
 from tracker_raft.machine.operations import unknown
 from tracker_raft.protocol import wire
-from tracker_raft.protocol.commands import RENEW_MANY
 from tracker_raft.protocol.entries import (
     pack_entry,
     pack_operation,
     unpack_entry,
     unpack_operations,
 )
+from tracker_raft.protocol.operation_list import RENEW_MANY
 from tracker_raft.protocol.wire import Message
 from tracker_raft.raft.proposals.forwarding import check_forwarded
 from tracker_raft.raft.proposals.pending import NOWHERE

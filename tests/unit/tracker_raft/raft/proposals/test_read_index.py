@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from proposals_driver import TIMING, Tracker
 
-from tracker_raft.protocol.commands import Level
+from tracker_raft.protocol.operation import Level
 
 
 def probe(tracker: Tracker, commit: int = 0) -> int:

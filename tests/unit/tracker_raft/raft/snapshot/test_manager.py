@@ -11,7 +11,8 @@ import pytest
 from keeper_driver import SMALL, Clock, Side, pair
 from machine_driver import publish
 
-from tracker_raft.machine import SnapshotCursor, TrackerMachine
+from tracker_raft.machine.snapshot.cursor import SnapshotCursor
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.protocol.wire import Message
 from tracker_raft.raft.snapshot import file
 

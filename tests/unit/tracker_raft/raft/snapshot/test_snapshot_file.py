@@ -13,7 +13,7 @@ from journal_driver import Memory
 from machine_driver import Driver, join, publish
 
 from tracker_raft.errors import Damaged, LocalError, P2PError, Unsupported
-from tracker_raft.machine import TrackerMachine
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.raft.log.directory import Directory
 from tracker_raft.raft.snapshot import file as snapshots
 from tracker_raft.raft.snapshot.file import HASH_BYTES, IncomingSnapshot, Snapshot

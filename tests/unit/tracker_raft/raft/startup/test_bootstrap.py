@@ -9,9 +9,10 @@ from journal_driver import IDENTITY, Memory
 from machine_driver import Driver, join, publish
 
 from tracker_raft.errors import Compacted, LocalError, Unsupported
-from tracker_raft.machine import TrackerMachine
-from tracker_raft.protocol.commands import Lookup, Peers
+from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.protocol.entries import pack_entry, pack_operation
+from tracker_raft.protocol.files import Lookup
+from tracker_raft.protocol.swarm import Peers
 from tracker_raft.raft.log.directory import Directory
 from tracker_raft.raft.log.journal import SegmentJournal
 from tracker_raft.raft.log.segments import Identity

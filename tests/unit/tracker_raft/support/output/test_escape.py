@@ -18,7 +18,10 @@ from hypothesis import strategies as st
 from peer.cli.display import progress
 from tracker_raft.cli.common import Guarded, emit_json
 from tracker_raft.errors import BadRequest, Conflict
-from tracker_raft.protocol import commands
+from tracker_raft.protocol.batches import PublishMany
+from tracker_raft.protocol.fields import check_new_name
+from tracker_raft.protocol.files import Lookup, Publish, publish_row
+from tracker_raft.protocol.operation_list import parse
 from tracker_raft.support.output import printing
 from tracker_raft.support.output.escape import LINE_CHARS_MAX, has_hidden, shown, shown_lines
 from tracker_raft.support.output.log_format import JsonLines, TextLines
@@ -84,7 +87,7 @@ def test_a_line_is_no_longer_than_it_may_be(text: str, most: int) -> None:
 def test_what_is_seen_stays_as_it_is(name: str) -> None:
     """Broken: names that are no English are shown as numbers."""
     assert shown(name) == name
-    assert commands.check_new_name(name) == name
+    assert check_new_name(name) == name
 
 
 def record(text: str, *arguments: object, error: Exception | None = None) -> logging.LogRecord:
@@ -186,10 +189,10 @@ def test_a_name_with_what_is_not_seen_is_not_published_any_more(character: str) 
     }
     for message in (one, many):
         with pytest.raises(BadRequest, match=r"(invisible|control characters)"):
-            commands.parse(message)
+            parse(message)
     with pytest.raises(BadRequest, match=r"(invisible|control characters)"):
-        commands.publish_row(one)
+        publish_row(one)
     if character not in "\u202e":  # that one never was a name
-        assert commands.Publish.from_wire(one).name == name
-        assert commands.PublishMany.from_wire(many).names[1] == name
-        assert commands.Lookup(name).name == name
+        assert Publish.from_wire(one).name == name
+        assert PublishMany.from_wire(many).names[1] == name
+        assert Lookup(name).name == name
