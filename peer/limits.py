@@ -8,13 +8,16 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
+
+from msgspec import Struct
+
 from tracker_raft.config import KIB, MIB
 from tracker_raft.protocol.fields import PIECE_BYTES_MIN
 from tracker_raft.support.arguments import (
     check_fields,
 )
 from tracker_raft.support.net.least_rate import PROGRESS_BYTES
-from tracker_raft.support.structs import dataclass
 
 PEER_PROTOCOL_VERSION = 1
 """Version of the peer protocol, sent in the first frame of a connection."""
@@ -29,8 +32,7 @@ HELLO_TIMEOUT_S = 5.0
 """How long a peer waits for the hello on a connection that it has accepted."""
 
 
-@dataclass(frozen=True, slots=True)
-class ManifestLimits:
+class ManifestLimits(Struct, frozen=True):
     """The limits on the size of a manifest, and on the files that it describes."""
 
     manifest_bytes_max: int = 64 * MIB

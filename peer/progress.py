@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter, deque
 from collections.abc import Callable, Mapping
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import NamedTuple, Self
 
@@ -12,7 +12,6 @@ from tracker_raft.protocol.fields import ContentId
 from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.as_json import AsJson
 from tracker_raft.support.awaiting import AsyncClosing
-from tracker_raft.support.structs import dataclass
 
 RATE_WINDOW_S = 3.0
 

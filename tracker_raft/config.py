@@ -9,8 +9,10 @@
 from __future__ import annotations
 
 import re
-from dataclasses import field
+from dataclasses import dataclass
 from pathlib import Path
+
+from msgspec import Struct, field
 
 from tracker_raft.errors import BadRequest
 from tracker_raft.support.address import ADDRESS_CHARS_MAX as ADDRESS_CHARS_MAX
@@ -19,7 +21,6 @@ from tracker_raft.support.address import is_loopback as is_loopback
 from tracker_raft.support.arguments import (
     check_fields,
 )
-from tracker_raft.support.structs import dataclass
 
 KIB = 1024
 MIB = 1024 * KIB
@@ -35,8 +36,7 @@ ID_RULE = "up to 63 letters, digits, '.', '_' and '-', beginning with a letter o
 """The rule for valid ids (:data:`NODE_ID`) in words, for error messages."""
 
 
-@dataclass(frozen=True, slots=True)
-class MachineLimits:
+class MachineLimits(Struct, frozen=True):
     """Limits of the replicated state. The same on every tracker of every cluster."""
 
     files_max: int = 4_000_000
@@ -114,8 +114,7 @@ class MachineLimits:
     lease_ttl_max_ms: int = 3_600_000
 
 
-@dataclass(frozen=True, slots=True)
-class WireLimits:
+class WireLimits(Struct, frozen=True):
     """Limits of one tracker process on what it receives, buffers and sends."""
 
     client_frame_bytes_max: int = 1 * MIB
@@ -163,8 +162,7 @@ class WireLimits:
 TOGETHER_BYTES_MAX = 64 * KIB
 
 
-@dataclass(frozen=True, slots=True)
-class RaftTiming:
+class RaftTiming(Struct, frozen=True):
     """Timing of consensus on one tracker, in seconds, and the size of its messages.
 
     All times follow from ``election_timeout_s``. It should be well above the sum of the round trip
@@ -222,8 +220,7 @@ class RaftTiming:
             )
 
 
-@dataclass(frozen=True, slots=True)
-class SnapshotPolicy:
+class SnapshotPolicy(Struct, frozen=True):
     """When a tracker takes snapshots, and how it limits their load."""
 
     log_bytes_min: int = 16 * MIB
@@ -249,8 +246,7 @@ def require_loopback(what: str, address: Address, insecure: bool) -> None:
         )
 
 
-@dataclass(frozen=True, slots=True)
-class Member:
+class Member(Struct, frozen=True):
     """One voter: its id and the address of its Raft port."""
 
     node: str
@@ -269,8 +265,7 @@ HTTP_PORT_OFFSET = 80
 """The distance from a tracker's port for clients up to its default HTTP port."""
 
 
-@dataclass(frozen=True, slots=True)
-class HttpConfig:
+class HttpConfig(Struct, frozen=True):
     """The HTTP port of one tracker (:mod:`tracker_raft.admin.monitoring`)."""
 
     bind: Address
@@ -292,8 +287,7 @@ class HttpConfig:
         return cls(Address("127.0.0.1", port if port < 65536 else 0), is_default=True)
 
 
-@dataclass(frozen=True, slots=True)
-class NodeConfig:
+class NodeConfig(Struct, frozen=True):
     """The configuration of one tracker process. It listens on the bind addresses and announces the
     advertised ones."""
 

@@ -11,7 +11,7 @@ import asyncio
 import gc
 import tempfile
 import time
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 
 import click

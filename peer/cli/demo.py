@@ -15,7 +15,7 @@ import tempfile
 import time
 from collections.abc import Callable
 from contextlib import ExitStack
-from dataclasses import field
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
@@ -28,7 +28,6 @@ from tracker_raft.cluster.local import Cluster
 from tracker_raft.errors import LocalError
 from tracker_raft.support.output.printing import echo
 from tracker_raft.support.output.units import size
-from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system.stopping import stopped_by_signals
 
 RANDOM_BYTES = 256 * 1024 * 1024

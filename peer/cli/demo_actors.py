@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Self
 
 import psutil
+from msgspec import Struct
 
 from peer.files import hash_cache
 from peer.files.destination import partials_at
@@ -19,7 +20,6 @@ from peer.tasks import Scope, interrupted_by
 from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.cluster.command_process import CommandProcess
 from tracker_raft.errors import P2PError
-from tracker_raft.support.structs import dataclass
 
 PIECE_BYTES = 512 * 1024
 WRITES = "demo/writes/"
@@ -44,8 +44,7 @@ class PeerProcess(CommandProcess):
             return 0
 
 
-@dataclass(frozen=True, slots=True)
-class Acknowledged:
+class Acknowledged(Struct, frozen=True):
     """One acknowledged write."""
 
     name: str

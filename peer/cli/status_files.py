@@ -16,14 +16,13 @@ import json
 import logging
 import os
 import time
-from dataclasses import asdict
+from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any, Self
 
 from peer.files.destination import place_in
 from peer.progress import Progress
 from tracker_raft.errors import LocalError
-from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system.own_files import open_own
 from tracker_raft.support.system.process_start import start_time, still_runs, wall_clock_start_s
 

@@ -24,13 +24,13 @@ from collections.abc import Iterator, Sequence
 from typing import Any, Protocol, TypeVar
 
 import msgpack
+from msgspec import Struct
 
 from peer.content.editing import edited, spliced
 from peer.content.manifest import LIMITS, FileEntry, Manifest, Symlink, scalar_unpacker
 from peer.content.pieces import HASH_BYTES
 from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.fields import check_int
-from tracker_raft.support.structs import dataclass
 
 T = TypeVar("T")
 
@@ -51,8 +51,7 @@ class Entries(Protocol):
     def links(self) -> Sequence[Symlink]: ...
 
 
-@dataclass(frozen=True, slots=True)
-class Changes:
+class Changes(Struct, frozen=True):
     """What a difference does. The values have the right types, and are not checked otherwise."""
 
     piece_bytes: int

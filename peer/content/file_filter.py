@@ -20,11 +20,12 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import NamedTuple
 from unicodedata import normalize
 
+from msgspec import Struct
+
 from peer.content.manifest import FileEntry, Kind, Manifest, Symlink
 from peer.content.ranges import Ranges
 from tracker_raft.errors import BadRequest
 from tracker_raft.support.checks import is_plain_path
-from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 PATTERNS_MAX = 100
@@ -67,8 +68,7 @@ def selector_of(patterns: Sequence[str]) -> Callable[[str], bool]:
     return lambda path: bool(is_taken(path)) and not is_left(path)
 
 
-@dataclass(frozen=True, slots=True)
-class FileSelection:
+class FileSelection(Struct, frozen=True):
     """The selected part of a content."""
 
     files: Sequence[int]

@@ -32,7 +32,7 @@ from __future__ import annotations
 import hashlib
 from bisect import bisect_left
 from collections.abc import Callable, Iterable, Iterator
-from dataclasses import field
+from dataclasses import dataclass, field
 from enum import StrEnum
 from functools import cached_property
 from typing import Any, NoReturn
@@ -45,7 +45,6 @@ from tracker_raft.errors import BadRequest, TooLarge
 from tracker_raft.protocol.fields import check_int
 from tracker_raft.support.as_json import AsJson, json_ready
 from tracker_raft.support.checks import is_plain_path
-from tracker_raft.support.structs import dataclass
 
 FORMAT = 1
 LIMITS = ManifestLimits()

@@ -10,9 +10,8 @@ from __future__ import annotations
 from array import array
 from bisect import bisect_right
 from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
 from typing import NamedTuple
-
-from tracker_raft.support.structs import dataclass
 
 HASH_BYTES = 32
 

@@ -15,7 +15,7 @@ import logging
 import os
 import shlex
 from contextlib import suppress
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -24,7 +25,6 @@ from tracker_raft.errors import P2PError
 from tracker_raft.protocol.name_patterns import NamePattern
 from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.as_json import AsJson
-from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system.cancel import interrupted_by, interrupting
 
 STALL_S: Final = 5.0

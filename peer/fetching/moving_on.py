@@ -19,7 +19,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Sequence
 from contextlib import closing, suppress
-from dataclasses import replace
+from copy import replace
 from typing import Final, NamedTuple
 
 from peer.fetching.cancelling import reading_until

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import os
 from contextlib import suppress
-from dataclasses import replace
+from copy import replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
+
+from msgspec import Struct
 
 from peer.content.manifest import Manifest
 from peer.files.shared_files import SharedFiles
@@ -30,7 +32,6 @@ from tracker_raft.errors import BadRequest, P2PError, Unavailable
 from tracker_raft.protocol.fields import LABEL_BYTES_MAX
 from tracker_raft.protocol.records import PeerRecord
 from tracker_raft.settings import Settings
-from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 if TYPE_CHECKING:
@@ -45,8 +46,7 @@ NO_LINK = (
 )
 
 
-@dataclass(frozen=True, slots=True)
-class Sources:
+class Sources(Struct, frozen=True):
     """Chooses between the store, the agent and other peers for one peer's fetches, and builds its
     downloads."""
 

@@ -40,10 +40,10 @@ from pathlib import Path
 from typing import Any
 
 import msgpack
+from msgspec import Struct
 
 from peer.content.pieces import HASH_BYTES
 from tracker_raft.config import MIB
-from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system.user_dirs import user_cache
 
@@ -121,8 +121,7 @@ def is_settled(stamps: bytes, now_ns: int) -> bool:
     return bool(now_ns - max(mtime_ns, ctime_ns) > YOUNG_COARSE_NS)
 
 
-@dataclass(frozen=True, slots=True)
-class Remembered:
+class Remembered(Struct, frozen=True):
     """The cached hashes of one path, loaded before any of its files is read."""
 
     files: dict[str, bytes]

@@ -21,8 +21,9 @@ import os
 import stat
 import sys
 from collections.abc import Iterator, Mapping
-from dataclasses import field
 from typing import TYPE_CHECKING, NamedTuple, Protocol
+
+from msgspec import Struct, field
 
 from peer.content.manifest import LIMITS, Kind, Symlink, check_path, check_target
 from peer.files import mistakes, protected
@@ -36,7 +37,6 @@ from peer.files.scanned import SourceFile as SourceFile
 from peer.files.selection import Selection
 from peer.files.shareable import check_empty
 from tracker_raft.errors import BadRequest, LocalError, P2PError, TooLarge
-from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system.late_imports import LATE_IMPORT
 from tracker_raft.support.system.streams import UTF8_HINT, names_are_utf8
 
@@ -53,8 +53,7 @@ class ListedFile(NamedTuple):  # faster to create than a dataclass; there may be
     """The number of its hard links."""
 
 
-@dataclass(slots=True)
-class Listing:
+class Listing(Struct):
     """The files, links and directories found at a path, by path inside the tree. A single file has
     the empty path."""
 

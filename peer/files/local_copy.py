@@ -7,10 +7,12 @@ import logging
 import os
 import threading
 from collections.abc import Callable, Sequence
-from dataclasses import replace
+from copy import replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
+
+from msgspec import Struct
 
 from peer.content.manifest import Manifest, content_id
 from peer.files.destination import part_path
@@ -22,7 +24,6 @@ from peer.progress import Fetched, Progress
 from tracker_raft.errors import LocalError, P2PError
 from tracker_raft.protocol.fields import ContentId
 from tracker_raft.protocol.records import FileRecord
-from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system.late_imports import LATE_IMPORT
 
@@ -35,8 +36,7 @@ SCANS_MAX = 3
 _log = logging.getLogger(__name__)
 
 
-@dataclass(frozen=True, slots=True)
-class LocalCopy:
+class LocalCopy(Struct, frozen=True):
     """Checks whether ``path`` already holds a content. ``record`` is the trackers' record of it, if
     any."""
 

@@ -27,6 +27,8 @@ from itertools import takewhile
 from pathlib import Path
 from typing import Protocol
 
+from msgspec import Struct
+
 from peer.content.manifest import FileEntry, Manifest
 from peer.content.pieces import Span
 from peer.content.ranges import Ranges
@@ -34,7 +36,6 @@ from peer.files.holes import next_data
 from peer.files.scanned import SourceFile
 from peer.support.file_buffer import file_buffer
 from peer.tasks.parallel import in_parallel
-from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system import syscalls
 
 THREADS_MAX = 4
@@ -46,8 +47,7 @@ SMALL_BYTES = 32 * 1024
 wait for each other."""
 
 
-@dataclass(frozen=True, slots=True)
-class PossiblePiece:
+class PossiblePiece(Struct, frozen=True):
     """Bytes on disk that may be a piece."""
 
     place: str

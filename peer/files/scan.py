@@ -18,6 +18,8 @@ import threading
 from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 
+from msgspec import Struct
+
 from peer.content.manifest import (
     FileEntry,
     Kind,
@@ -37,7 +39,6 @@ from peer.files.writers import Writers
 from peer.support.file_buffer import file_buffer
 from peer.tasks.parallel import in_parallel
 from tracker_raft.errors import BadRequest, LocalError
-from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system import syscalls
 from tracker_raft.support.system.cancel import interrupting
 
@@ -187,8 +188,7 @@ def _manifest_of(
 # -- hashing --------------------------------------------------------------------------------------
 
 
-@dataclass(frozen=True, slots=True)
-class _Slice:
+class _Slice(Struct, frozen=True):
     """Whole pieces of one file: ``size`` bytes from ``offset``."""
 
     file: int

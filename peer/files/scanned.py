@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable
-from dataclasses import field
+from dataclasses import dataclass, field
+
+from msgspec import Struct
 
 from peer.content.manifest import Manifest
 from peer.files.hash_cache import stamps_of
 from tracker_raft.errors import LocalError
-from tracker_raft.support.structs import dataclass
 
 HashProgress = Callable[[int, int], object]
 """A callback that gets the hashed and the total bytes. It is called from any thread, one call at a
@@ -64,8 +65,7 @@ class SourceFile:
             )
 
 
-@dataclass(frozen=True, slots=True)
-class Scanned:
+class Scanned(Struct, frozen=True):
     """A manifest, with the source of each of its files in the same order."""
 
     manifest: Manifest

@@ -6,7 +6,7 @@ import os
 import threading
 from collections.abc import Callable
 from contextlib import AbstractContextManager, closing
-from dataclasses import replace
+from copy import replace
 from functools import partial
 from typing import Any, TypeVar
 

@@ -6,12 +6,13 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
+from msgspec import Struct
+
 from tracker_raft.config import Address
 from tracker_raft.errors import Forbidden
 from tracker_raft.protocol.fields import parse_content_hex
 from tracker_raft.support.http.messages import Request, is_own_host
 from tracker_raft.support.net.local_users import is_own_user
-from tracker_raft.support.structs import dataclass
 
 OWN_SITES: Final = ("", "none", "same-origin")
 """The values of a browser's ``Sec-Fetch-Site`` header that mean that no page of another site caused
@@ -24,8 +25,7 @@ def local_address(host: str, port: int) -> Address:
     return Address(_WILDCARDS.get(host, host), port)
 
 
-@dataclass(frozen=True, slots=True)
-class Access:
+class Access(Struct, frozen=True):
     """The rule that says which callers may read which names through one gateway's port."""
 
     hosts: Sequence[str] = ()

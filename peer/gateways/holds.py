@@ -15,8 +15,9 @@ import math
 import threading
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import field
 from typing import Final
+
+from msgspec import Struct, field
 
 from peer.gateways.polls import Ask, Poll
 from peer.trackers import Trackers
@@ -25,7 +26,6 @@ from tracker_raft.errors import NotFound, P2PError
 from tracker_raft.protocol.records import FileRecord
 from tracker_raft.protocol.signatures import time_of
 from tracker_raft.support.bounded import put_newest
-from tracker_raft.support.structs import dataclass
 
 PAUSE_S: Final = 60.0
 """A client is released from its version after this long without a request or a running response."""
@@ -67,8 +67,7 @@ def is_freed(trackers: Trackers, content: bytes) -> bool:
     return False
 
 
-@dataclass(slots=True)
-class Hold:
+class Hold(Struct):
     content: bytes
     modified_s: int
     asked_s: float

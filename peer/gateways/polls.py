@@ -14,7 +14,7 @@ import math
 from enum import Enum, auto
 from typing import Final
 
-from tracker_raft.support.structs import dataclass
+from msgspec import Struct
 
 OUTDATED_S: Final = 60.0
 """A poller keeps its version for this long after that was last seen to be the present one."""
@@ -32,8 +32,7 @@ class Ask(Enum):
     LISTING = auto()
 
 
-@dataclass(slots=True)
-class Poll:
+class Poll(Struct):
     """What one reader has asked of its version."""
 
     path: str | None = None

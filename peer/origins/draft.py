@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Iterable, Sequence
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 from typing import Final, Self
 
 from peer.content.manifest import LIMITS, FileEntry, Kind, Manifest, content_id, piece_bytes_for
@@ -25,7 +25,6 @@ from peer.origins.sameness import common_evidence, own_evidence, without_hints
 from tracker_raft.config import MIB
 from tracker_raft.errors import BadRequest, TooLarge
 from tracker_raft.origins.protocol.operations import PARTS_MAX, PIECES_MAX
-from tracker_raft.support.structs import dataclass
 
 PART_BYTES_MIN: Final = 4 * MIB
 PART_BYTES_MAX: Final = 64 * MIB

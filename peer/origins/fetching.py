@@ -23,10 +23,12 @@ import math
 import os
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import closing, suppress
-from dataclasses import replace
+from copy import replace
 from functools import partial
 from pathlib import Path
 from typing import Final, Protocol
+
+from msgspec import Struct
 
 from peer.content.manifest import Kind, Manifest, content_id
 from peer.files.destination import is_vacant
@@ -66,7 +68,6 @@ from tracker_raft.errors import LocalError, NotFound, P2PError
 from tracker_raft.origins.client import OriginState, PartClaim
 from tracker_raft.protocol.fields import ContentId
 from tracker_raft.protocol.meta import NO_META
-from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system import real_time as time
 
 ATTEMPTS_MAX: Final = 3
@@ -85,8 +86,7 @@ class DownloadStarter(Protocol):
     def __call__(self, content: bytes, source: OriginWork) -> Download: ...
 
 
-@dataclass(frozen=True, slots=True)
-class Read:
+class Read(Struct, frozen=True):
     """The result of fetching a name from its origin."""
 
     fetched: Fetched

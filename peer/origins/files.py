@@ -6,7 +6,7 @@ import logging
 import random
 import re
 from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 from enum import Enum, auto
 from typing import TYPE_CHECKING, Protocol
 
@@ -15,7 +15,6 @@ from tracker_raft.errors import P2PError, Unavailable
 from tracker_raft.origins.protocol.operations import REASON_BYTES_MAX
 from tracker_raft.support.backoff import backoff_s
 from tracker_raft.support.net.least_rate import PROGRESS_BYTES
-from tracker_raft.support.structs import dataclass
 
 if TYPE_CHECKING:
     from peer.origins.address import KeptAddress

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
+from msgspec import Struct
+
 from peer.origins.files import Origin
 from peer.tasks import Scope
 from tracker_raft.origins.client import OriginState
-from tracker_raft.support.structs import dataclass
 
 
-@dataclass(frozen=True, slots=True)
-class GivenOrigin:
+class GivenOrigin(Struct, frozen=True):
     """An origin of one file that the caller supplies, in place of a URL from the trackers.
 
     The caller vouches for ``digest``, so the file needs no signature and no allowed URL. It is read

@@ -13,6 +13,8 @@ from dataclasses import replace
 from typing import Any, Final, Self
 from urllib.parse import quote, unquote, urlencode, urlsplit
 
+from msgspec import Struct
+
 from peer.origins.address import KeptAddress
 from peer.origins.draft import PART_BYTES_MIN
 from peer.origins.files import CORRECT_URL, OriginError, OriginFile, OriginRefused
@@ -21,7 +23,6 @@ from peer.origins.replies import contradiction
 from peer.origins.session import Session, chunks_of
 from peer.origins.urls import WEB, in_either_spelling
 from tracker_raft.config import MIB
-from tracker_raft.support.structs import dataclass
 
 REPLY_BYTES_MAX: Final = 64 * MIB
 PAGES_MAX: Final = 10_000
@@ -35,8 +36,7 @@ _URL: Final = re.compile(
 _NEXT: Final = re.compile(r'<([^>]*)>\s*;\s*rel="?next\b')
 
 
-@dataclass(frozen=True, slots=True)
-class HubPath:
+class HubPath(Struct, frozen=True):
     """A file or folder in a repository."""
 
     kind: str

@@ -13,6 +13,8 @@ from collections.abc import Callable
 from contextlib import AbstractContextManager
 from typing import Final
 
+from msgspec import Struct
+
 from peer.content.manifest import Manifest, content_id
 from peer.content.pieces import Span
 from peer.files.shared_files import Content
@@ -21,7 +23,6 @@ from peer.tasks import Loop, Scope
 from peer.trackers import Trackers
 from peer.transfer.announce.service import SharingService
 from tracker_raft.errors import NotFound, P2PError
-from tracker_raft.support.structs import dataclass
 
 LINGER_S: Final = 120.0
 """The time for which a draft is still served after its name was published, for peers that fetch
@@ -68,8 +69,7 @@ class ServedDraft:
         self._whole().read(span, view)
 
 
-@dataclass(slots=True)
-class _Offer:
+class _Offer(Struct):
     content: bytes
     encode: Callable[[], bytes]
     name: str

@@ -9,8 +9,9 @@ from contextlib import suppress
 from typing import Final
 from urllib.parse import unquote
 
+from msgspec import Struct
+
 from peer.origins.files import PUSH_INSTEAD, Interrupted, OriginError
-from tracker_raft.support.structs import dataclass
 
 _RANGE: Final = re.compile(r"bytes (?:([0-9]{1,20})-([0-9]{1,20})|\*)/([0-9]{1,20})")
 _LENGTH: Final = re.compile("[0-9]{1,20}")
@@ -32,8 +33,7 @@ _OF_STORAGE: Final = ("x-amz-request-id", "x-ms-blob-type")
 uploader's ``Content-Encoding``."""
 
 
-@dataclass(frozen=True, slots=True)
-class Extent:
+class Extent(Struct, frozen=True):
     """The range in an HTTP reply: the bytes from ``start`` to ``end`` of a file of ``size``
     bytes."""
 

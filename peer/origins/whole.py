@@ -11,11 +11,13 @@ import hashlib
 import threading
 from collections.abc import Callable, Generator, Iterator, Sequence
 from contextlib import closing, contextmanager
-from dataclasses import dataclass, replace
+from copy import replace
 from functools import partial
 from itertools import groupby
 from pathlib import Path
 from typing import Final
+
+from msgspec import Struct
 
 from peer.content.manifest import Manifest, content_id
 from peer.content.pieces import Span
@@ -40,8 +42,7 @@ class WrongDigest(OriginError):
     found = b""
 
 
-@dataclass(frozen=True, slots=True)
-class LoneReader:
+class LoneReader(Struct, frozen=True):
     """Reads ``origin`` within all ``limits``. ``pause`` waits, and raises to end the read. With
     ``another``, which opens the origin again, it reads up to ``readers`` files side by side."""
 

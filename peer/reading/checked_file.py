@@ -17,6 +17,8 @@ import os
 from collections.abc import Callable
 from typing import Final, NamedTuple
 
+from msgspec import Struct
+
 from peer.content.manifest import FileEntry
 from peer.content.pieces import HASH_BYTES
 from peer.files.holes import is_hole, zero_hash
@@ -24,7 +26,6 @@ from peer.files.open_files import fill
 from peer.reading.pieces import check
 from peer.tasks.parallel import in_parallel
 from tracker_raft.errors import Damaged, LocalError, P2PError
-from tracker_raft.support.structs import dataclass
 
 HEALS_MAX: Final = 3
 """The most times that one read or copy has damaged files fetched again. More damage means that the
@@ -46,8 +47,7 @@ class DamagedFile(Damaged):
         self.file = file
 
 
-@dataclass(frozen=True, slots=True)
-class PublishedFile:
+class PublishedFile(Struct, frozen=True):
     """Reads a stored file, and checks it against its published hashes. The methods that read raise
     :class:`DamagedFile`."""
 

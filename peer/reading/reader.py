@@ -16,10 +16,12 @@ import math
 import threading
 from collections.abc import Callable
 from contextlib import ExitStack
-from dataclasses import replace
+from copy import replace
 from functools import partial
 from pathlib import Path
 from typing import Final
+
+from msgspec import Struct
 
 from peer.content.file_filter import select_files
 from peer.content.manifest import Manifest
@@ -37,7 +39,6 @@ from peer.transfer.download.downloader import Download, DownloadOptions
 from peer.transfer.download.request import FetchRequest, ResolvedRequest
 from tracker_raft.errors import NotFound, P2PError
 from tracker_raft.support.bounded import put_newest
-from tracker_raft.support.structs import dataclass
 
 INDEXES_MAX: Final = 16
 """The most contents whose lists of files are cached. A data set may have a million files, which are
@@ -45,8 +46,7 @@ read one by one."""
 LISTING_LOCKS: Final = 256
 
 
-@dataclass(frozen=True, slots=True)
-class Wanted:
+class Wanted(Struct, frozen=True):
     """The arguments of :meth:`Reader.open`."""
 
     content: bytes
@@ -65,8 +65,7 @@ class Wanted:
         return replace(self, request=replace(self.request, options=options))
 
 
-@dataclass(slots=True)
-class _Known:
+class _Known(Struct):
     index: Index
     store: Store | None = None
     """The store that had the content at the last check, or None."""

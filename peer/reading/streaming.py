@@ -16,6 +16,8 @@ from contextlib import closing
 from dataclasses import replace
 from typing import Final
 
+from msgspec import Struct
+
 from peer.content.file_filter import select_files, spelled_by
 from peer.content.manifest import Kind, Manifest
 from peer.fetching.destinations import kind_of
@@ -30,7 +32,6 @@ from peer.transfer.download.request import FetchRequest, ResolvedRequest
 from tracker_raft.errors import BadRequest, Damaged, P2PError, Unavailable
 from tracker_raft.protocol.fields import ContentId
 from tracker_raft.support.output.units import first_few
-from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system.cancel import interrupted_by
 
 CHUNK_BYTES: Final = 1024 * 1024
@@ -41,8 +42,7 @@ Write = Callable[[memoryview], object]
 _log = logging.getLogger(__name__)
 
 
-@dataclass(slots=True)
-class _Sent:
+class _Sent(Struct):
     """What a stream has passed on so far, and why it stopped."""
 
     position: int = 0

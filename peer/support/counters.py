@@ -6,11 +6,10 @@ import threading
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import fields
+from dataclasses import dataclass, fields
 from typing import Final, Protocol
 
 from tracker_raft.errors import P2PError
-from tracker_raft.support.structs import dataclass
 
 COMPLETE, ALREADY_THERE, FAILED = "complete", "already_there", "failed"
 FETCH_OUTCOMES: Final = (COMPLETE, ALREADY_THERE, "no_source", "cancelled", FAILED)

@@ -18,13 +18,13 @@ import threading
 import warnings
 from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import dataclass
 from types import FunctionType
 from typing import Any
 
 from peer.support.collector import THREAD_NAME
 from peer.tasks.runner import THREADS
 from tracker_raft.errors import Busy, LocalError
-from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system import real_time as time
 
 POLL_S = 0.5

@@ -17,9 +17,10 @@ from contextlib import contextmanager
 from functools import partial
 from typing import Any
 
+from msgspec import Struct
+
 from peer.tasks.scope import Closing, Loop, Scope
 from tracker_raft.errors import Busy, P2PError
-from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system.cancel import Cancel
 
 
@@ -41,8 +42,7 @@ class Job[T]:
         raise NotImplementedError
 
 
-@dataclass(slots=True)
-class _Entry[K: Hashable]:
+class _Entry[K: Hashable](Struct):
     key: K
     callers: int = 0
     wanted_until_s: float = 0.0

@@ -9,6 +9,8 @@ from __future__ import annotations
 import ssl
 from typing import Final
 
+from msgspec import Struct
+
 from peer.files.hash_cache import LOOKUPS
 from peer.support.counters import DownloadCounts, FetchCounters
 from peer.support.http_thread import HttpThread
@@ -25,12 +27,10 @@ from tracker_raft.support.http.messages import Request, Response, is_own_host, s
 from tracker_raft.support.http.metrics import Metric
 from tracker_raft.support.http.port import DATA, Handler
 from tracker_raft.support.net.own_addresses import listening_host
-from tracker_raft.support.structs import dataclass
 from tracker_raft.versions import SOFTWARE
 
 
-@dataclass(frozen=True, slots=True)
-class PeerReadings:
+class PeerReadings(Struct, frozen=True):
     """The state of a peer from which all metrics of one scrape are computed."""
 
     service: SharingService

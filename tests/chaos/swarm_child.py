@@ -6,11 +6,11 @@ serving. What happens is said in lines on standard output; all end when standard
 
 from __future__ import annotations
 
-import dataclasses
 import hashlib
 import json
 import os
 import sys
+from copy import replace
 from pathlib import Path
 from unittest.mock import patch
 
@@ -23,9 +23,7 @@ from tracker_raft.errors import P2PError
 NAME = "chaos/swarm"
 UP_BYTES_S = 40_000_000
 """Slow enough that peers can be killed in the middle, on any machine."""
-LIMITS = dataclasses.replace(
-    PeerLimits(), up_bytes_s=UP_BYTES_S, progress_timeout_s=5.0, stall_timeout_s=60.0
-)
+LIMITS = replace(PeerLimits(), up_bytes_s=UP_BYTES_S, progress_timeout_s=5.0, stall_timeout_s=60.0)
 
 
 def say(**facts: object) -> None:

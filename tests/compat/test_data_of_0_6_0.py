@@ -7,7 +7,7 @@ import hashlib
 import json
 import random
 import re
-from dataclasses import replace
+from copy import replace
 
 import pytest
 import urllib3

@@ -6,7 +6,7 @@ The release itself writes the data. All are real processes.
 import json
 import shutil
 from contextlib import contextmanager
-from dataclasses import replace
+from copy import replace
 from random import Random
 
 import msgpack

@@ -1,7 +1,7 @@
 """Versions with metadata work beside release 0.5.0, which knows none. All are real processes."""
 
 import json
-from dataclasses import replace
+from copy import replace
 
 import pytest
 from releases import ROOT, Release

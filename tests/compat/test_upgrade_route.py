@@ -7,7 +7,7 @@ whose history is checked. All are real processes.
 import json
 import re
 from contextlib import contextmanager, nullcontext
-from dataclasses import replace
+from copy import replace
 from functools import partial
 from pathlib import Path
 

@@ -11,7 +11,7 @@ import os
 import stat
 from collections.abc import Callable, Hashable
 from contextlib import ExitStack
-from dataclasses import replace
+from copy import replace
 from typing import Any, NoReturn
 from unittest.mock import patch
 

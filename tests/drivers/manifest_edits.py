@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 import random
 from contextlib import suppress
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

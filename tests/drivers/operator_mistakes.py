@@ -10,7 +10,8 @@ copy, and none is emptied before all members have met.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field, replace
+from copy import replace
+from dataclasses import dataclass, field
 from random import Random
 from string import ascii_lowercase
 

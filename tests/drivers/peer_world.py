@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import dataclasses
 import math
 import random
 import re
@@ -11,6 +10,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
+from copy import replace
 from pathlib import Path
 from typing import Any
 
@@ -41,7 +41,7 @@ from tracker_raft.protocol.records import PeerRecord
 PIECE = 16 * 1024
 LOOPBACK = Address("127.0.0.1", 0)
 
-QUICK = dataclasses.replace(
+QUICK = replace(
     PeerLimits(),
     ask_interval_s=0.05,
     connect_timeout_s=LIMIT_S,

@@ -6,7 +6,7 @@ It has the state machine of real trackers, so whatever is honest is so in every 
 from __future__ import annotations
 
 import ssl
-from dataclasses import replace
+from copy import replace
 from typing import Any
 
 from fake_tracker import FakeCluster, Line

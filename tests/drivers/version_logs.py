@@ -4,7 +4,7 @@ The stories aim at single rules. The seeded logs mix all rules of a version, and
 """
 
 import json
-from dataclasses import replace
+from copy import replace
 from functools import cache, partial
 from hashlib import sha256
 from itertools import combinations

@@ -20,12 +20,14 @@ import struct
 import tempfile
 import zlib
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass, fields, replace
+from copy import replace
+from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 from typing import Any
 
 import msgpack
+import msgspec
 
 from peer.content import comparing, difference, editing, manifest
 from peer.content.pieces import PieceMap
@@ -143,7 +145,7 @@ def packed(*values: Any) -> list[bytes]:
 def request(word: str, cls: type[Operation]) -> dict[str, Any]:
     """A right request of this operation."""
     message: dict[str, Any] = {"id": 1, "op": word, "session": 1, "seq": 1, "low": 1}
-    for spec in fields(cls):
+    for spec in msgspec.structs.fields(cls):
         if spec.name in FIELDS:
             message[spec.name] = FIELDS[spec.name]
     if word == "publish_many":

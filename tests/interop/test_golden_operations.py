@@ -4,7 +4,6 @@
 operations are not in it, and those in it never change: replicas of two releases apply one log.
 """
 
-import dataclasses
 import json
 import random
 from collections import defaultdict
@@ -12,6 +11,7 @@ from hashlib import sha256
 from pathlib import Path
 
 import msgpack
+import msgspec
 import pytest
 
 from tracker_raft.errors import P2PError
@@ -237,8 +237,8 @@ def declared(op):
     }
     words += [rights.LEAST_ROLE[op], *(word for word, holds in marks.items() if holds)]
     fields = (
-        one.name if one.default is dataclasses.MISSING else f"{one.name}={one.default!r}"
-        for one in dataclasses.fields(cls)
+        one.name if one.default is msgspec.NODEFAULT else f"{one.name}={one.default!r}"
+        for one in msgspec.structs.fields(cls)
     )
     return f"{', '.join(words)}: {' '.join(fields)}"
 

@@ -2,13 +2,13 @@
 
 import json
 from contextlib import suppress
-from dataclasses import asdict
 from functools import partial
 from pathlib import Path
 from unittest.mock import patch
 
 import pytest
 from fleet.rollout_logs import RolloutLog
+from msgspec.structs import asdict
 from releases import PREVIOUS, RELEASES, ROOT, Release
 from version_logs import SHORT, JobLog, ServerLog, UndoLog, copies, rising
 

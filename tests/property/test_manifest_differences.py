@@ -6,7 +6,7 @@ If a test here fails, an edit costs more than it changes, or a peer's bytes cost
 from __future__ import annotations
 
 import random
-from dataclasses import replace
+from copy import replace
 
 import msgpack
 import pytest

@@ -8,7 +8,7 @@ from __future__ import annotations
 import copy
 import pickle
 import random
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

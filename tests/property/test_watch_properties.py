@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable, Iterator
-from dataclasses import replace
+from copy import replace
 from heapq import heappop, heappush
 from typing import Any
 

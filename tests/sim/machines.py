@@ -3,7 +3,8 @@ tracker does, from their options and from what their directory has stored."""
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field, replace
+from copy import replace
+from dataclasses import dataclass, field
 
 from tests.sim.cluster import SimCluster, SimNode
 from tests.sim.disk import SimDisk

@@ -10,7 +10,8 @@ to them is part of the run.
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass, field, replace
+from copy import replace
+from dataclasses import dataclass, field
 from typing import Any, Protocol
 
 from tests.sim.violations import Rule, Violation

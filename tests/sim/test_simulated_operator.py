@@ -2,7 +2,7 @@
 
 from collections import Counter
 from contextlib import ExitStack
-from dataclasses import replace
+from copy import replace
 from unittest.mock import patch
 
 import pytest

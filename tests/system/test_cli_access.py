@@ -7,7 +7,7 @@ import subprocess
 import sys
 import time
 from contextlib import ExitStack
-from dataclasses import replace
+from copy import replace
 from datetime import datetime
 from pathlib import Path
 

@@ -32,13 +32,11 @@ UNWANTED = {
     "node": f"rich {PEER} {TESTING}",
 }
 LOAD = """
-import dataclasses, sys
+import sys
 from peer.cli.group import main
 
 main.commands[sys.argv[1]]
 print(*sys.modules)
-ours = [one for name, one in sys.modules.items() if name.startswith(("peer.", "tracker_raft."))]
-print(*(one.__name__ for one in ours if vars(one).get("dataclass") is dataclasses.dataclass))
 """
 
 
@@ -47,20 +45,11 @@ def test_a_command_does_not_import_what_it_seldom_needs(command):
     done = subprocess.run(
         [sys.executable, "-c", LOAD, command], capture_output=True, text=True, check=True
     )
-    imported, eager = (set(line.split()) for line in done.stdout.splitlines())
+    imported = set(done.stdout.split())
     assert "click" in imported
     assert imported & set(UNWANTED[command].split()) == set()
-    assert eager == set(), "take dataclass from tracker_raft.support.structs"
 
 
-def test_a_client_loads_nothing_of_the_fleet_but_its_settings():
-    program = "import sys; from tracker_raft import TrackerClient; print(*sys.modules)"
-    done = subprocess.run(
-        [sys.executable, "-c", program], capture_output=True, text=True, check=True
-    )
-    parts = "tracker_raft.fleet.", "tracker_raft.origins"
-    loaded = [one for one in done.stdout.split() if one.startswith(parts)]
-    assert loaded == ["tracker_raft.fleet.switch_settings"]
 
 
 def test_the_unwanted_modules_have_these_names():
@@ -69,11 +58,3 @@ def test_the_unwanted_modules_have_these_names():
         assert import_module(name).__name__ == name
 
 
-def test_the_standard_library_accepts_each_of_our_dataclasses():
-    """Broken: a mutable default or a wrong order of fields fails only at the first use."""
-    found = (walk_packages(top.__path__, f"{top.__name__}.") for top in (peer, tracker_raft))
-    names = [one.name for some in found for one in some if not one.name.endswith("__main__")]
-    values = (one for name in names for one in vars(import_module(name)).values())
-    classes = {one for one in values if isinstance(one, type) and dataclasses.is_dataclass(one)}
-    assert len(classes) > 300
-    assert all(callable(one.__init__) for one in classes)

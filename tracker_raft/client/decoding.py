@@ -25,6 +25,8 @@ from functools import cache, partial
 from types import GenericAlias, NoneType, UnionType
 from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypeVar, cast, get_args, get_type_hints
 
+from msgspec import Struct
+
 from tracker_raft.errors import BadRequest, OutcomeUnknown
 from tracker_raft.protocol import operation as operations
 from tracker_raft.protocol.fields import check_bool, check_int
@@ -32,7 +34,6 @@ from tracker_raft.protocol.files import WatchChanges
 from tracker_raft.protocol.operation import Operation
 from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.checks import INTEGER_MAX
-from tracker_raft.support.structs import dataclass
 
 if TYPE_CHECKING:
     from tracker_raft.client.transport.call import Reply
@@ -53,8 +54,7 @@ _MALFORMED: Final = LookupError, TypeError, ValueError, OverflowError, Attribute
 # -- declaring ------------------------------------------------------------------------------------
 
 
-@dataclass(frozen=True, slots=True)
-class _Sent:
+class _Sent(Struct, frozen=True):
     key: str
     read: Callable[[Any], object] | None
     required: bool

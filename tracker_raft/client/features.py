@@ -13,11 +13,12 @@ from collections.abc import Callable
 from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING, Final, Protocol
 
+from msgspec import Struct
+
 from tracker_raft.client.transport.call import ProtocolRefused
 from tracker_raft.errors import UnknownOperation, Unsupported
 from tracker_raft.protocol.batches import NextVersions
 from tracker_raft.protocol.operation import Operation
-from tracker_raft.support.structs import dataclass
 
 if TYPE_CHECKING:
     from tracker_raft.client.transport.call import Reply
@@ -27,8 +28,7 @@ _TOO_OLD: Final = UnknownOperation, Unsupported
 """The tracker's release lacks the operation, or the cluster's version does not allow it yet."""
 
 
-@dataclass(frozen=True, slots=True)
-class Feature:
+class Feature(Struct, frozen=True):
     """Something that only newer trackers can do."""
 
     question: Callable[[], Operation]

@@ -4,14 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import Any
 
 from tracker_raft.client.decoding import sent_as
 from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.records import FileRecord, PeerRecord
 from tracker_raft.support.as_json import AsJson
-from tracker_raft.support.structs import dataclass
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import field
+from dataclasses import dataclass, field
 
 from tracker_raft.client.decoding import check_bytes, sent_as
 from tracker_raft.protocol.access import check_key
@@ -11,7 +11,6 @@ from tracker_raft.protocol.records import FileRecord
 from tracker_raft.protocol.role_requests import RequestState
 from tracker_raft.protocol.roles import AccessRole
 from tracker_raft.support.as_json import AsJson
-from tracker_raft.support.structs import dataclass
 
 
 @dataclass(frozen=True, slots=True)

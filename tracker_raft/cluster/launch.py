@@ -21,6 +21,8 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
+from msgspec import Struct
+
 from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.cluster import identities, listening, ports, status
 from tracker_raft.cluster.process import NEUTRAL, Processes, log_tail
@@ -41,7 +43,6 @@ from tracker_raft.identity.signer_trust import SignerTrust
 from tracker_raft.raft.startup.data_directory import contents
 from tracker_raft.settings import NO_IDENTITY
 from tracker_raft.support.output.log_format import FORMATS, LOG_LEVELS
-from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system.locks import holding, is_held_here, lock_within
 from tracker_raft.support.system.own_files import write_whole
@@ -60,8 +61,7 @@ NODE_COMMAND = (sys.executable, "-P", "-m", "tracker_raft", "node")
 directory."""
 
 
-@dataclass(frozen=True, slots=True)
-class Launch:
+class Launch(Struct, frozen=True):
     """Options for starting nodes."""
 
     tied: bool = False

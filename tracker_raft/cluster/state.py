@@ -21,13 +21,15 @@ from __future__ import annotations
 
 import errno
 import json
+from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
+
+from msgspec import Struct
 
 from tracker_raft.config import NODE_ID, Address
 from tracker_raft.errors import BadRequest, Damaged, LocalError
 from tracker_raft.support.as_json import AsJson
-from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system.own_files import (
     make_directories,
     read_own,
@@ -151,8 +153,7 @@ class Layout(AsJson):
         return layout
 
 
-@dataclass(frozen=True, slots=True)
-class ProcessMark:
+class ProcessMark(Struct, frozen=True):
     """Identifies a process by its process id and start time."""
 
     pid: int

@@ -12,8 +12,10 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import Any
+
+from msgspec import Struct
 
 from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.client.transport.dial import ConnectionLost
@@ -24,7 +26,6 @@ from tracker_raft.identity.credentials import Credentials
 from tracker_raft.settings import NO_IDENTITY, Settings
 from tracker_raft.support.as_json import AsJson
 from tracker_raft.support.output.hints import quoted_command
-from tracker_raft.support.structs import dataclass
 from tracker_raft.versions import OLDEST
 
 ASK_TIMEOUT_S = 1.0
@@ -358,8 +359,7 @@ def judged(reports: Sequence[NodeReport]) -> list[NodeReport]:
     ]
 
 
-@dataclass(frozen=True, slots=True)
-class Divergence:
+class Divergence(Struct, frozen=True):
     """Trackers that have applied the same log entry, and have different states."""
 
     index: int
@@ -529,8 +529,7 @@ def to_json(reports: Sequence[NodeReport]) -> dict[str, Any]:
     }
 
 
-@dataclass(frozen=True, slots=True)
-class Event:
+class Event(Struct, frozen=True):
     """A change in a cluster's leader or in the state of one node, with a message for the user."""
 
     kind: str

@@ -9,8 +9,9 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 
+from msgspec import Struct
+
 from tracker_raft.support.backoff import backoff_s
-from tracker_raft.support.structs import dataclass
 
 PAUSE_MIN_S = 0.5
 PAUSE_MAX_S = 30.0
@@ -20,8 +21,7 @@ ATTEMPTS_MAX = 8
 """The most restarts in a row before a node is left down. They take about two minutes."""
 
 
-@dataclass(slots=True)
-class _Watched:
+class _Watched(Struct):
     up_since_s: float | None
     attempts: int = 0
     due_s: float = 0.0

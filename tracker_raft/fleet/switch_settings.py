@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import Final, Literal
 
 from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.fields import brief, split_reference
-from tracker_raft.support.structs import dataclass
 from tracker_raft.support.values import seconds_of
 
 SWITCH_TIMEOUT_S: Final = 600.0

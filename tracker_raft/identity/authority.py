@@ -17,7 +17,7 @@ import hashlib
 import ipaddress
 import re
 from collections.abc import Iterable
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import Self
 
 from cryptography import x509
@@ -31,7 +31,6 @@ from tracker_raft.identity.principal import PEER_NAME, AccessRole, Principal
 from tracker_raft.identity.principal import SERVER_NAME as SERVER_NAME
 from tracker_raft.identity.validity import AUTHORITY_DATES, SKEW_MAX_S, date_of
 from tracker_raft.protocol.access import REQUEST_BYTES_MAX
-from tracker_raft.support.structs import dataclass
 
 AUTHORITY_DAYS = 3650
 LINK_DAYS = 90

@@ -10,17 +10,17 @@ from collections.abc import Collection, Mapping
 from pathlib import Path
 from typing import Self
 
+from msgspec import Struct
+
 from tracker_raft.errors import Damaged
 from tracker_raft.identity import authority, credentials
 from tracker_raft.identity.authority import Authority
 from tracker_raft.identity.credentials import Trust
 from tracker_raft.identity.principal import AccessRole
-from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system import real_time
 
 
-@dataclass(frozen=True, slots=True)
-class Issuer:
+class Issuer(Struct, frozen=True):
     """The authorities for trackers and for clients, with their private keys."""
 
     trackers: Authority

@@ -14,7 +14,7 @@ import base64
 import binascii
 import hashlib
 import re
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import Self
 
 from tracker_raft.config import Address
@@ -22,7 +22,6 @@ from tracker_raft.errors import BadRequest
 from tracker_raft.identity.credentials import ADDRESSES_MAX as ADDRESSES_MAX
 from tracker_raft.identity.signer_trust import SignerTrust
 from tracker_raft.protocol.access import LINE_CHARS_MAX as LINE_CHARS_MAX
-from tracker_raft.support.structs import dataclass
 
 SCHEME = "p2p+join://"
 SECRET_BYTES = 20

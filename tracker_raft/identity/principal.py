@@ -11,10 +11,11 @@ import re
 from collections.abc import Mapping
 from typing import Any, Self
 
+from msgspec import Struct
+
 from tracker_raft.config import NODE_ID
 from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.access import AccessRole as AccessRole
-from tracker_raft.support.structs import dataclass
 
 SCHEME = "p2p://"
 SERVER_NAME = "tracker.p2p-cluster"
@@ -25,8 +26,7 @@ PEER_KEY_CHARS = 16
 KEY = re.compile(r"[0-9a-f]{64}")
 
 
-@dataclass(frozen=True, slots=True)
-class Principal:
+class Principal(Struct, frozen=True):
     """The owner of a certificate. Raises :class:`BadRequest` for an invalid name or key."""
 
     role: AccessRole

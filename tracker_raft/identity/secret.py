@@ -18,12 +18,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 import msgpack
+from msgspec import Struct
 
 from tracker_raft.errors import BadRequest, Damaged
 from tracker_raft.identity import credentials, signer_trust
 from tracker_raft.identity.join_line import SCHEME
 from tracker_raft.identity.signer_trust import SignerTrust
-from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system.user_dirs import APP
 from tracker_raft.support.values import decoded
 
@@ -38,8 +38,7 @@ MARKER: Final = "from-secret"
 _EXPECTED: Final = f"expected the line that '{APP} new-secret' or '{APP} show-secret' prints"
 
 
-@dataclass(frozen=True, slots=True, repr=False)
-class ClusterSecret:
+class ClusterSecret(Struct, frozen=True):
     """The parts of a secret. ``former`` has the hashes of the trackers' earlier authorities."""
 
     issuer: Issuer

@@ -39,12 +39,12 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from dataclasses import field
 from itertools import repeat
 from operator import itemgetter
 from typing import Any, Final
 
 import msgpack
+from msgspec import Struct, field
 from sortedcontainers import SortedDict
 
 from tracker_raft.config import MachineLimits
@@ -68,7 +68,6 @@ from tracker_raft.protocol.access import Actor, check_actor
 from tracker_raft.protocol.entries import Body, LoggedOperation
 from tracker_raft.protocol.sessions import OpenSession
 from tracker_raft.support.checks import INTEGER_MAX
-from tracker_raft.support.structs import dataclass
 from tracker_raft.versions import Features
 
 TOUCHED_MAX: Final = 1_024
@@ -76,8 +75,7 @@ TOUCHED_MAX: Final = 1_024
 milliseconds."""
 
 
-@dataclass(slots=True)
-class Session:
+class Session(Struct):
     account: Account
     used_ms: int
     low: int = 1

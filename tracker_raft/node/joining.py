@@ -6,7 +6,7 @@ from __future__ import annotations
 import logging
 import threading
 from collections.abc import Callable, Sequence
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 
 from tracker_raft.config import Address, Member, NodeConfig

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Sequence
-from dataclasses import replace
+from copy import replace
 
 from tracker_raft.cluster.raft_names import by_name
 from tracker_raft.config import Address, NodeConfig

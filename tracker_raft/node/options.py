@@ -8,9 +8,11 @@ from __future__ import annotations
 import logging
 import re
 from collections.abc import Sequence
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 from typing import Final
+
+from msgspec import Struct
 
 from tracker_raft.config import DEFAULT_CLUSTER, Address, HttpConfig, Member, NodeConfig, RaftTiming
 from tracker_raft.errors import BadRequest
@@ -24,7 +26,6 @@ from tracker_raft.node.joining import addresses_of
 from tracker_raft.raft.membership.configuration import CLUSTER_MEMBERS_MAX
 from tracker_raft.raft.startup.data_directory import cluster_in
 from tracker_raft.support.net.own_addresses import is_here, is_wildcard, says_loopback
-from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system.user_dirs import APP
 
 log = logging.getLogger(__name__)
@@ -51,8 +52,7 @@ _COMMAND: Final = "'" + APP + " [^']*'"
 """A whole command in a message, whose options stay."""
 
 
-@dataclass(frozen=True, slots=True)
-class Start:
+class Start(Struct, frozen=True):
     """What a tracker starts with. ``trackers`` are those of the cluster that it joins."""
 
     config: NodeConfig
@@ -77,8 +77,7 @@ class Start:
         )
 
 
-@dataclass(frozen=True, slots=True, repr=False)
-class NodeOptions:
+class NodeOptions(Struct, frozen=True):
     """The settings of one tracker, as :class:`~tracker_raft.TrackerNode` describes them."""
 
     node: str

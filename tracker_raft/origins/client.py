@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from dataclasses import field
+from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
 
@@ -36,7 +36,6 @@ from tracker_raft.support.arguments import (
     in_bytes_s,
 )
 from tracker_raft.support.as_json import AsJson
-from tracker_raft.support.structs import dataclass
 from tracker_raft.support.values import digest_of
 
 PAGE = 500

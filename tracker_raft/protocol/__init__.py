@@ -5,7 +5,7 @@ and encodes messages. :mod:`tracker_raft.machine` decides what they do.
 
 Terms
 -----
-* An *operation* is one kind of request, declared as a dataclass. A *write* goes through the Raft
+* An *operation* is one kind of request, declared as a record. A *write* goes through the Raft
   log, the state machine answers a *read*, and the server answers a *control* operation itself. Only
   trackers log *internal* operations.
 * A *frame* is one message on a connection. An *entry* is one item of the log, and holds a batch of

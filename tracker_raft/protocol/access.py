@@ -7,7 +7,6 @@ public key, in hexadecimal digits.
 
 from __future__ import annotations
 
-from dataclasses import field
 from enum import StrEnum
 from typing import Final, NamedTuple
 
@@ -101,7 +100,7 @@ def check_actor(value: object) -> Actor:
 
 
 @write("add_token", since=3, role=OPERATOR, names=None, phrase="made a join token: {detail}")
-class AddToken(Operation):
+class AddToken(Operation, frozen=True):
     """Let up to ``uses`` keys join with ``role``, for ``ttl_ms``. Reply: ``{"ttl_ms": int}``.
 
     Adding the same token again replaces it.
@@ -132,7 +131,7 @@ class AddToken(Operation):
 @write(
     "remove_token", since=3, role=OPERATOR, names=None, phrase="withdrew the join token {detail}"
 )
-class RemoveToken(Operation):
+class RemoveToken(Operation, frozen=True):
     """End a join token early. Reply: ``{}``; ``not_found`` when there is none."""
 
     token: bytes
@@ -145,7 +144,7 @@ class RemoveToken(Operation):
 
 
 @write("revoke", since=3, role=OPERATOR, names=None, phrase="revoked {detail}")
-class Revoke(Operation):
+class Revoke(Operation, frozen=True):
     """Refuse ``key`` from now on, and end the join tokens that it used or made.
 
     Reply: ``{"role": str, "name": str}``, both empty for a key that the cluster does not know.
@@ -163,7 +162,7 @@ class Revoke(Operation):
 
 
 @read("tokens", role=OPERATOR)
-class Tokens(Operation):
+class Tokens(Operation, frozen=True):
     """The join tokens that can still be used.
 
     Reply: ``{"tokens": [{"token", "role", "name", "uses", "ttl_ms", "maker"}...]}``, with the uses
@@ -172,7 +171,7 @@ class Tokens(Operation):
 
 
 @read("keys", role=OPERATOR)
-class Keys(Operation):
+class Keys(Operation, frozen=True):
     """The keys with a certificate, and the revoked ones, in the order of their ids.
 
     Reply: ``{"keys": [{"key", "role", "name", "ttl_ms", "revoked", "age_ms", "inviter", "token",
@@ -192,7 +191,7 @@ class Keys(Operation):
 
 
 @control("authority", role=READER, phrase=None, anonymous=True)
-class ReadAuthority(Operation):
+class ReadAuthority(Operation, frozen=True):
     """Read the certificates of the authorities for trackers and for clients. Anybody may ask.
 
     Reply: ``{"trackers": bytes, "clients": bytes}``, as PEM. Compare the hash of the first with
@@ -201,7 +200,7 @@ class ReadAuthority(Operation):
 
 
 @control("enroll", role=READER, phrase=None, anonymous=True)
-class Enroll(Operation):
+class Enroll(Operation, frozen=True):
     """Join with the ``secret`` of a join line. A repeated request of the same key uses the token
     once.
 
@@ -210,7 +209,9 @@ class Enroll(Operation):
     or is for the other kind; then the token is not used.
     """
 
-    secret: bytes = field(repr=False)
+    secret_fields = ("secret",)
+
+    secret: bytes
     request: bytes
     """A certificate request for the key: PKCS #10 as PEM."""
     name: str
@@ -226,7 +227,7 @@ class Enroll(Operation):
 
 
 @control("renew_certificate", role=READER, phrase=None, anonymous=True)
-class RenewCertificate(Operation):
+class RenewCertificate(Operation, frozen=True):
     """Issue a new certificate for the key of this connection, with the same role and name.
 
     Reply: ``{"certificate", "trackers", "clients": bytes, "addresses": [str...]}``. ``forbidden``
@@ -251,7 +252,7 @@ def _check_bytes(what: str, value: object, most: int) -> None:
     phrase="changed whether a certificate is needed: {detail}",
     logged_since=3,
 )
-class SetIdentity(Operation):
+class SetIdentity(Operation, frozen=True):
     """Give a running cluster an identity: ``offered`` first, then ``required``. Reply: ``{}``.
 
     ``conflict`` for ``offered`` if it has had one from the start, and for ``required`` while a
@@ -268,14 +269,16 @@ class SetIdentity(Operation):
 
 
 @control("obtain_identity", role=OPERATOR, phrase=None)
-class ObtainIdentity(Operation):
+class ObtainIdentity(Operation, frozen=True):
     """Let this tracker get its certificate while it runs, after ``set_identity``.
 
     Reply: ``{}`` once it accepts TLS. ``line`` is a join line for this tracker; empty: it makes the
     authorities of the cluster. The first tracker does that, the others join.
     """
 
-    line: str = field(default="", repr=False)
+    secret_fields = ("line",)
+
+    line: str = ""
 
     def __post_init__(self) -> None:
         check_text("line", self.line, LINE_CHARS_MAX)
@@ -285,7 +288,7 @@ class ObtainIdentity(Operation):
 
 
 @internal("use_token", since=3, phrase="joined with the join token {detail}")
-class UseToken(Operation):
+class UseToken(Operation, frozen=True):
     """Record that ``key`` joins with ``token`` and asks for ``name``. This needs no request
     session, because the key makes it idempotent. Reply: ``{"role": str, "name": str}``, for the
     certificate."""
@@ -304,7 +307,7 @@ class UseToken(Operation):
 
 
 @internal("renew_key", since=3, phrase=None)
-class RenewKey(Operation):
+class RenewKey(Operation, frozen=True):
     """``key``, whose certificate has ``role`` and ``name``, gets another certificate. Reply: that
     of :class:`UseToken`."""
 

@@ -30,7 +30,7 @@ def check_note_id(value: object) -> None:
 
 
 @read("audit", role=OPERATOR)
-class Audit(Operation):
+class Audit(Operation, frozen=True):
     """Read the audit trail, which says who changed what, in the order of the log.
 
     Reply: ``{"changes": [{"index", "position", "ago_ms", "role", "user", "key", "host", "action",
@@ -57,7 +57,7 @@ class Audit(Operation):
 
 
 @internal("note_action", since=3, phrase=None)
-class NoteAction(Operation):
+class NoteAction(Operation, frozen=True):
     """Record in the audit trail that ``by`` did ``action``. Only trackers log this, for changes
     that are not operations of a request session. Reply: ``{}``. A repeat with the same ``id`` has
     no effect."""

@@ -14,14 +14,13 @@ the data.
 from __future__ import annotations
 
 import struct
-from dataclasses import asdict
+from dataclasses import asdict, dataclass
 from datetime import datetime
 
 import msgpack
 
 from tracker_raft.errors import Damaged, Unsupported
 from tracker_raft.support.as_json import AsJson
-from tracker_raft.support.structs import dataclass
 
 MAGIC = b"P2PBACK1"
 HASH_BYTES = 32

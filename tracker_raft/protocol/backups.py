@@ -13,12 +13,12 @@ from tracker_raft.protocol.roles import OPERATOR
 
 
 @write("begin_backup", since=9, role=OPERATOR, names=None, phrase=None)
-class BeginBackup(Operation):
+class BeginBackup(Operation, frozen=True):
     """Announce a backup, so that the stores keep what its tags will need. Reply: ``{}``."""
 
 
 @write("note_backup", since=3, role=OPERATOR, names=None, phrase="made a backup")
-class NoteBackup(Operation):
+class NoteBackup(Operation, frozen=True):
     """Record that a client has a complete backup of this cluster, verified and on its disk.
 
     ``status`` then reports when the last one was made. Reply: ``{}``.

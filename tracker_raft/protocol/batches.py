@@ -74,7 +74,7 @@ class NewFile(NamedTuple):
 
 
 @write("publish_many", since=2, role=PUBLISHER, names="names", phrase="published {name} {detail}")
-class PublishMany(Operation):
+class PublishMany(Operation, frozen=True):
     """Publish up to 1,000 files with different names, all or none. Made by :meth:`of`.
 
     Reply: ``{"versions": [int...], "unchanged": [int...]}``: the version of each file, and the
@@ -218,7 +218,7 @@ class PublishMany(Operation):
 
 
 @read("next_versions", role=PUBLISHER)
-class NextVersions(Operation):
+class NextVersions(Operation, frozen=True):
     """Read what a publisher must know to sign the next versions of up to 1,000 names.
 
     Reply: ``{"next": [[version, time_ms]...]}``: the number of the next version of each name, and

@@ -7,6 +7,7 @@ change on every tracker.
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import dataclass
 from typing import Any, Final, Literal, TypeAlias, cast
 
 from tracker_raft.errors import BadRequest
@@ -14,7 +15,6 @@ from tracker_raft.protocol.fields import check_int
 from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.as_json import AsJson
 from tracker_raft.support.checks import INTEGER_MAX, check_text
-from tracker_raft.support.structs import dataclass
 
 ChangeKind: TypeAlias = Literal[
     "published", "replaced", "version_removed", "removed", "tagged", "untagged"

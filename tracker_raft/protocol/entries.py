@@ -77,7 +77,7 @@ def as_map(body: Body) -> dict[str, Any]:
     """An operation as the map of a request, for display."""
     if isinstance(body, dict):
         return body
-    fields = dict(zip(Publish.__slots__, body[1:], strict=False))
+    fields = dict(zip(Publish.__struct_fields__, body[1:], strict=False))
     if len(body) == SIGNED_ROW:
         fields["signature"] = fields.pop("owner")
     return {"op": operation_name(body), **fields}

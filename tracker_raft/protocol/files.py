@@ -50,7 +50,7 @@ LISTED_VERSIONS_MAX: Final = 8_192
 
 
 @write("publish", since=1, role=PUBLISHER, names="name", phrase="published {name} {detail}")
-class Publish(Operation):
+class Publish(Operation, frozen=True):
     """Bind ``name`` to ``content``. Reply: ``{"file": FileRecord, "created": bool}``.
 
     If the newest version of the name has this content already, and ``meta`` is empty or equal to
@@ -114,7 +114,7 @@ class Publish(Operation):
 
 
 @write("publish_if", since=12, role=PUBLISHER, names="name", phrase="published {name} {detail}")
-class PublishIf(Publish):
+class PublishIf(Publish, frozen=True):
     """Publish, but only while a reference is at the version ``expected``. Otherwise the reply is
     ``conflict``, even if the name has this content already.
 
@@ -259,7 +259,7 @@ def plain_numbers(sizes: Sequence[Any], manifests: Sequence[Any], pieces: Sequen
 
 
 @write("remove", since=1, role=PUBLISHER, names="name", phrase="removed {name}")
-class Remove(Operation):
+class Remove(Operation, frozen=True):
     """Remove a name with all its versions, or one version of it (``a@v3``).
 
     Reply: ``{"removed": [FileRecord...]}``, oldest first. ``not_found`` when there is none. A
@@ -298,7 +298,7 @@ class Remove(Operation):
 
 
 @write("remove_if", since=12, role=PUBLISHER, names="name", phrase="removed {name}")
-class RemoveIf(Remove):
+class RemoveIf(Remove, frozen=True):
     """Remove, but only while ``expected`` is the newest version of the name. Otherwise the reply is
     ``conflict``, or ``not_found`` if the name has no version."""
 
@@ -310,7 +310,7 @@ class RemoveIf(Remove):
 
 
 @read("lookup", role=READER)
-class Lookup(Operation):
+class Lookup(Operation, frozen=True):
     """Find files by name (``a``, ``a@v3``, ``a@stable``) or by content id; exactly one is given.
 
     Reply: ``{"files": [FileRecord...]}``. By name it is one record. By content it is every name and
@@ -332,7 +332,7 @@ class Lookup(Operation):
 
 
 @read("versions", role=READER)
-class Versions(Operation):
+class Versions(Operation, frozen=True):
     """All versions kept of a name.
 
     Reply: ``{"files": [FileRecord...]}``, oldest first. ``not_found`` when there is no such name.
@@ -349,7 +349,7 @@ class Versions(Operation):
 
 
 @read("list", role=READER)
-class List(Operation):
+class List(Operation, frozen=True):
     """The newest version of each name that starts with ``prefix``, in byte order.
 
     Reply: ``{"files": [FileRecord...], "more": bool}``. The next page has ``after`` = the last name
@@ -375,7 +375,7 @@ class List(Operation):
 
 
 @control("watch", role=READER, phrase=None)
-class WatchChanges(Operation):
+class WatchChanges(Operation, frozen=True):
     """Changes of names that start with ``prefix``, from a log position on, which is included.
 
     Reply: ``{"changes": [Change...], "next": (index, position)}``, as soon as there is a change, or

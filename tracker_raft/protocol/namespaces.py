@@ -73,7 +73,7 @@ def role_given(role: str, ok: Reply) -> str:
     names=None,
     phrase="created the namespace {name}: {detail}",
 )
-class CreateNamespace(Operation):
+class CreateNamespace(Operation, frozen=True):
     """Create a namespace that belongs to ``owner``, or to the caller if ``owner`` is empty.
 
     Reply: that of :class:`Grant`. ``conflict`` when it exists, and ``forbidden`` when it has names
@@ -93,7 +93,7 @@ class CreateNamespace(Operation):
 
 
 @write("grant", since=3, role=PUBLISHER, names=None, phrase="changed a role in {name}: {detail}")
-class Grant(Operation):
+class Grant(Operation, frozen=True):
     """Give ``user`` a role in a namespace, in place of the one it had; empty: no role.
 
     Reply: ``{"key": str, "name": str}``, of that user. ``conflict`` when several keys have this
@@ -116,7 +116,7 @@ class Grant(Operation):
 
 
 @write("give_namespace", since=3, role=PUBLISHER, names=None, phrase="transferred {name}: {detail}")
-class GiveNamespace(Operation):
+class GiveNamespace(Operation, frozen=True):
     """Make ``user`` an owner in place of the caller, who becomes a publisher. An operator without a
     role there only adds the owner.
 
@@ -135,7 +135,7 @@ class GiveNamespace(Operation):
 
 
 @write("leave_namespace", since=3, role=READER, names=None, phrase="left the namespace {name}")
-class LeaveNamespace(Operation):
+class LeaveNamespace(Operation, frozen=True):
     """End the role of the caller in a namespace.
 
     Reply: ``{}``. ``not_found`` without a role there, whether or not the namespace exists, and
@@ -152,7 +152,7 @@ class LeaveNamespace(Operation):
 
 
 @write("close_namespace", since=3, role=PUBLISHER, names=None, phrase="made {name} {detail}")
-class CloseNamespace(Operation):
+class CloseNamespace(Operation, frozen=True):
     """Show the names of a namespace only to those with a role there; or, with ``closed`` false, to
     all again. Reply: ``{}``."""
 
@@ -174,7 +174,7 @@ class CloseNamespace(Operation):
     names=None,
     phrase="dissolved the namespace {name}",
 )
-class DissolveNamespace(Operation):
+class DissolveNamespace(Operation, frozen=True):
     """End a namespace: all may see its names again, and publishers write them. Reply: ``{}``."""
 
     namespace: str
@@ -187,7 +187,7 @@ class DissolveNamespace(Operation):
 
 
 @read("namespaces", role=READER)
-class Namespaces(Operation):
+class Namespaces(Operation, frozen=True):
     """The namespaces that somebody created, in order, with the role of the caller. Closed ones are
     shown to those with a role there.
 
@@ -203,7 +203,7 @@ class Namespaces(Operation):
 
 
 @read("namespace", role=READER)
-class NamespaceMembers(Operation):
+class NamespaceMembers(Operation, frozen=True):
     """List the keys that have a role in a namespace.
 
     Reply: ``{"members": [{"key", "name", "role"}...]}``, in the order of the keys. ``name`` is

@@ -1,21 +1,22 @@
 """The base class of operations, and the decorators that declare one. Pure.
 
-An operation is a frozen dataclass under :func:`write`, :func:`read`, :func:`control` or
+An operation is a frozen ``msgspec.Struct`` under :func:`write`, :func:`read`, :func:`control` or
 :func:`internal`. Rights, the version gate, namespace checks, the audit trail and dispatch all come
 from that declaration. What grants something has no default, so an omission fails at import.
 """
 
 from __future__ import annotations
 
-import dataclasses
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from enum import Enum, StrEnum, auto
-from typing import Any, ClassVar, Final, NamedTuple, Self, TypeVar, dataclass_transform
+from functools import cache
+from typing import Any, ClassVar, Final, NamedTuple, Self, TypeVar
+
+from msgspec import NODEFAULT, Struct
 
 from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.costs import SMALL, Cost
 from tracker_raft.protocol.roles import AccessRole
-from tracker_raft.support.structs import dataclass
 from tracker_raft.versions import NEWEST, OLDEST
 
 Reply = dict[str, Any]
@@ -70,15 +71,13 @@ class Declaration(NamedTuple):
     """Whether a connection without a certificate may send the operation."""
 
 
-class Operation:
-    """Base of all requests: a frozen dataclass that checks its fields when it is made.
+class Operation(Struct, frozen=True):
+    """Base of all requests: a frozen record that checks its fields when it is made.
 
     ``op`` is its name on the wire. A field ``peer`` makes it act for that peer, which must be one
     of the sender's.
     """
 
-    __slots__ = ()
-    __dataclass_fields__: ClassVar[dict[str, dataclasses.Field[Any]]]
     op: ClassVar[str] = ""
     declared: ClassVar[Declaration]
     cost: ClassVar[Cost] = SMALL
@@ -89,6 +88,8 @@ class Operation:
     is_heartbeat: ClassVar[bool] = False
     """Whether the operation shows who is alive. An overloaded tracker then still reads it, and runs
     it after its deadline."""
+    secret_fields: ClassVar[tuple[str, ...]] = ()
+    """The fields that ``repr()`` leaves out."""
 
     def check_request(self) -> None:
         """Run the checks that apply to new requests only. Those of ``__post_init__`` also run on
@@ -121,24 +122,13 @@ class Operation:
         values = {}
         for name, default in _fields(cls):
             value = message.get(name, default)
-            if value is dataclasses.MISSING:
+            if value is NODEFAULT:
                 raise BadRequest(f"{cls.op} lacks {name!r}")
             values[name] = value
         return cls(**values)
 
-    # As a dataclass has them. Generating them for each operation would delay every command.
-
-    def _values(self) -> tuple[Any, ...]:
-        return tuple(getattr(self, name) for name, _ in _fields(type(self)))
-
-    def __eq__(self, other: object) -> bool:
-        return self._values() == other._values() if type(other) is type(self) else NotImplemented
-
-    def __hash__(self) -> int:
-        return hash(self._values())
-
     def __repr__(self) -> str:
-        shown = (spec.name for spec in dataclasses.fields(self) if spec.repr)
+        shown = (name for name in self.__struct_fields__ if name not in self.secret_fields)
         values = ", ".join(f"{name}={getattr(self, name)!r}" for name in shown)
         return f"{type(self).__qualname__}({values})"
 
@@ -146,7 +136,6 @@ class Operation:
 Op = TypeVar("Op", bound=Operation)
 
 
-@dataclass_transform(frozen_default=True, field_specifiers=(dataclasses.field,))
 def write(
     op: str, *, since: int, role: AccessRole, names: str | None, phrase: str | None
 ) -> Callable[[type[Op]], type[Op]]:
@@ -155,13 +144,11 @@ def write(
     return _declare(op, Declaration(Kind.WRITE, since, role, phrase, names))
 
 
-@dataclass_transform(frozen_default=True, field_specifiers=(dataclasses.field,))
 def read(op: str, *, role: AccessRole) -> Callable[[type[Op]], type[Op]]:
     """Declare an operation that the state machine answers, at a :class:`Level`."""
     return _declare(op, Declaration(Kind.READ, None, role, None))
 
 
-@dataclass_transform(frozen_default=True, field_specifiers=(dataclasses.field,))
 def control(
     op: str,
     *,
@@ -175,7 +162,6 @@ def control(
     return _declare(op, Declaration(Kind.CONTROL, logged_since, role, phrase, None, anonymous))
 
 
-@dataclass_transform(frozen_default=True, field_specifiers=(dataclasses.field,))
 def internal(op: str, *, since: int, phrase: str | None) -> Callable[[type[Op]], type[Op]]:
     """Declare an operation that only trackers log, outside of request sessions."""
     return _declare(op, Declaration(Kind.INTERNAL, since, None, phrase))
@@ -188,13 +174,11 @@ def kind_of(operation: Operation) -> Kind | None:
 
 
 def _declare(op: str, declared: Declaration) -> Callable[[type[Op]], type[Op]]:
-    def decorate(plain: type[Op]) -> type[Op]:
-        plain.op, plain.declared = op, declared
-        cls = dataclass(frozen=True, slots=True, eq=False, repr=False)(plain)
+    def decorate(cls: type[Op]) -> type[Op]:
+        cls.op, cls.declared = op, declared
         if declared.since is not None and not OLDEST <= declared.since <= NEWEST:
             raise TypeError(f"{op}: since is {declared.since}, expected {OLDEST} to {NEWEST}")
-        is_own = declared.names is None or declared.names in cls.__annotations__
-        if not is_own and declared.names not in dict(_fields(cls)):
+        if declared.names not in (None, *cls.__struct_fields__):
             raise TypeError(f"{op}: names is {declared.names!r}, expected one of its fields")
         has_rows = declared.kind is Kind.WRITE and declared.phrase is not None
         if has_rows == (cls.audit is Operation.audit):
@@ -213,13 +197,9 @@ def names_written(operation: Operation) -> Sequence[str]:
     return (names,) if isinstance(names, str) else names
 
 
-_FIELDS: dict[type[Any], tuple[tuple[str, Any], ...]] = {}
-
-
-def _fields(cls: type[Any]) -> tuple[tuple[str, Any], ...]:
-    """(name, default) of each field, cached: ``dataclasses.fields`` computes them on each call."""
-    found = _FIELDS.get(cls)
-    if found is None:
-        found = tuple((spec.name, spec.default) for spec in dataclasses.fields(cls))
-        _FIELDS[cls] = found
-    return found
+@cache
+def _fields(cls: type[Operation]) -> tuple[tuple[str, Any], ...]:
+    """Return the name and the default of each field. ``msgspec.structs.fields`` would evaluate all
+    annotations for that."""
+    names, defaults = cls.__struct_fields__, cls.__struct_defaults__
+    return tuple(zip(names, (NODEFAULT,) * (len(names) - len(defaults)) + defaults, strict=True))

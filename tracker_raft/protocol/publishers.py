@@ -10,6 +10,7 @@ A list is a signature (:mod:`~tracker_raft.protocol.signatures`), then the msgpa
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
 from typing import Final, Self
 
 import msgpack
@@ -21,7 +22,6 @@ from tracker_raft.protocol.operation import AuditRows, Operation, Reply, read, w
 from tracker_raft.protocol.roles import PUBLISHER, READER
 from tracker_raft.protocol.signatures import CLUSTER_BYTES, SIGNATURE_BYTES, Signature
 from tracker_raft.support.as_json import AsJson
-from tracker_raft.support.structs import dataclass
 
 LISTED_MAX: Final = 512
 """The most keys in a list of publishers, including the former ones."""
@@ -137,7 +137,7 @@ def _sized(value: object, size: int) -> bytes:
     names=None,
     phrase="signed the list of publishers of {name}: {detail}",
 )
-class SignPublishers(Operation):
+class SignPublishers(Operation, frozen=True):
     """Store the next signed list of publishers of a namespace. ``after_ms`` is the time of the
     newest stored list, or 0 if there is none. ``anew`` drops the earlier lists.
 
@@ -169,7 +169,7 @@ class SignPublishers(Operation):
 
 
 @read("publishers", role=READER)
-class ReadPublishers(Operation):
+class ReadPublishers(Operation, frozen=True):
     """Read the successive signed lists of publishers of a namespace.
 
     Reply: ``{"lists": [bytes...]}``, oldest first; empty if there is none, or the caller may not

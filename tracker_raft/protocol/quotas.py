@@ -25,7 +25,7 @@ AS_ALL: Final = -1
 
 
 @write("set_quota", since=3, role=OPERATOR, names=None, phrase="changed a quota: {detail}")
-class SetQuota(Operation):
+class SetQuota(Operation, frozen=True):
     """Set the quota of a key. Reply: that of :class:`ReadQuota`."""
 
     key: str = ""
@@ -52,7 +52,7 @@ class SetQuota(Operation):
 
 
 @read("quota", role=READER)
-class ReadQuota(Operation):
+class ReadQuota(Operation, frozen=True):
     """Read a key's quota, and how much of it the key uses.
 
     Reply: ``{"used": {"names", "size", "sessions"}, "quota": {"names", "size", "sessions",

@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any
 
@@ -31,7 +32,6 @@ from tracker_raft.protocol.fields import (
 from tracker_raft.protocol.meta import LIVE_KEY, NO_META, ORIGIN_KEY, checked_meta, without_origin
 from tracker_raft.protocol.signatures import check_signature
 from tracker_raft.support.as_json import AsJson, HexBytes, json_ready
-from tracker_raft.support.structs import dataclass
 
 ADDRESS_BYTES_MAX = 300
 TAGS_MAX = 1_000

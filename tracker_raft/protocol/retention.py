@@ -46,7 +46,7 @@ UNSEEDED_MAX_MS: Final = 10 * 366 * 86_400_000
 
 
 @write("tag", since=2, role=PUBLISHER, names="name", phrase="tagged {name}: {detail}")
-class Tag(Operation):
+class Tag(Operation, frozen=True):
     """Make ``name@tag`` refer to ``version`` of ``name``.
 
     Reply: ``{"file": FileRecord, "before": int, "changed": bool}``. ``before`` is the version that
@@ -100,7 +100,7 @@ class Tag(Operation):
 
 
 @write("untag", since=2, role=PUBLISHER, names="name", phrase="removed the tag {detail} of {name}")
-class Untag(Operation):
+class Untag(Operation, frozen=True):
     """Remove a tag. The version that it referred to stays.
 
     Reply: ``{"file": FileRecord}``, that version. ``not_found`` when there is no such tag,
@@ -136,7 +136,7 @@ class Untag(Operation):
     names=None,
     phrase="changed which versions are kept: {detail}",
 )
-class SetRetention(Operation):
+class SetRetention(Operation, frozen=True):
     """Set the retention policy of the cluster. Reply: that of :class:`Retention`.
 
     None leaves a field unchanged.
@@ -169,7 +169,7 @@ class SetRetention(Operation):
 
 
 @read("retention", role=OPERATOR)
-class Retention(Operation):
+class Retention(Operation, frozen=True):
     """The retention policy. Reply: all fields of :class:`SetRetention`, 0 for not set."""
 
 
@@ -180,7 +180,7 @@ class Retention(Operation):
     names="name",
     phrase="changed how many versions of {name} are kept: {detail}",
 )
-class SetOwnRetention(Operation):
+class SetOwnRetention(Operation, frozen=True):
     """Give a name its own retention, and drop the versions beyond it.
 
     Reply: ``{"changed": bool, "dropped": [int...]}``. ``not_found`` when there is no such name.
@@ -204,7 +204,7 @@ class SetOwnRetention(Operation):
 
 
 @read("retention_of", role=READER)
-class RetentionOf(Operation):
+class RetentionOf(Operation, frozen=True):
     """How many versions of a name are kept, and how much room some agents have for them.
 
     Reply: ``{"versions_kept": int, "rooms": [int...]}``, with the bytes of each known agent.
@@ -222,7 +222,7 @@ class RetentionOf(Operation):
 
 
 @read("dropped", role=READER)
-class ReadDropped(Operation):
+class ReadDropped(Operation, frozen=True):
     """Those of ``contents`` whose last version retention has dropped.
 
     Reply: ``{"contents": [bytes...]}``. A content that the cluster has never had is not among them.

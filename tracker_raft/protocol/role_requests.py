@@ -51,7 +51,7 @@ def check_namespace_role(value: object) -> str:
 
 
 @write("request_role", since=3, role=READER, names=None, phrase=None)
-class RequestRole(Operation):
+class RequestRole(Operation, frozen=True):
     """Ask the owners of a namespace for a role. Asking again changes the role and the message, but
     not when the request expires.
 
@@ -78,7 +78,7 @@ class RequestRole(Operation):
     names=None,
     phrase="answered a request for {name}: {detail}",
 )
-class AnswerRequest(Operation):
+class AnswerRequest(Operation, frozen=True):
     """Accept or refuse the open request of ``user``.
 
     Reply: ``{"key": str, "name": str, "role": str}``, of that user and what was asked for.
@@ -102,7 +102,7 @@ class AnswerRequest(Operation):
 
 
 @read("role_requests", role=READER)
-class RoleRequests(Operation):
+class RoleRequests(Operation, frozen=True):
     """The requests of the caller, and the open ones that it may answer, in order.
 
     Reply: ``{"requests": [{"namespace", "key", "name", "role", "message", "state", "ttl_ms"}...],

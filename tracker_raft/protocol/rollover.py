@@ -35,7 +35,7 @@ class RotateMode(StrEnum):
 
 
 @control("rotate_authorities", role=OPERATOR, phrase="replaced the authorities: {detail}")
-class RotateAuthorities(Operation):
+class RotateAuthorities(Operation, frozen=True):
     """Replace both authorities. Reply: ``{}`` once that is logged; ``status`` shows how it goes on.
 
     ``unavailable`` while a tracker is not known with exactly one key; ``conflict`` for ``begin``
@@ -54,7 +54,7 @@ class RotateAuthorities(Operation):
 
 
 @internal("begin_rollover", since=3, phrase=None)
-class BeginRollover(Operation):
+class BeginRollover(Operation, frozen=True):
     """One tracker has made new authorities for ``nodes``, the members of the cluster. Reply:
     ``{}``."""
 
@@ -84,7 +84,7 @@ class RolloverStep(StrEnum):
 
 
 @internal("advance_rollover", since=3, phrase=None)
-class AdvanceRollover(Operation):
+class AdvanceRollover(Operation, frozen=True):
     """Record a step in replacing the certificate authorities. ``trackers`` identifies the new
     authority for trackers. A step may be repeated. Reply: ``{}``."""
 

@@ -11,7 +11,7 @@ from tracker_raft.protocol.roles import READER
 
 
 @write("open_session", since=1, role=READER, names=None, phrase=None)
-class OpenSession(Operation):
+class OpenSession(Operation, frozen=True):
     """Open a request session. Reply: ``{"session": int, "ttl_ms": int}``.
 
     From cluster version 3 on, ``"guarded": true`` says that using the session needs its secret. A
@@ -29,7 +29,7 @@ class OpenSession(Operation):
 
 
 @write("close_session", since=1, role=READER, names=None, phrase=None)
-class CloseSession(Operation):
+class CloseSession(Operation, frozen=True):
     """Close the request session in which this is sent, and drop its replies. Reply: ``{}``."""
 
     target: int

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import hashlib
-from dataclasses import field
 
 from tracker_raft.config import Address, MachineLimits
 from tracker_raft.errors import BadRequest
@@ -36,7 +35,7 @@ TOKEN_BYTES = 16
 
 
 @write("join", since=1, role=READER, names=None, phrase=None)
-class Join(Operation):
+class Join(Operation, frozen=True):
     """Announce that ``peer`` serves ``content`` at ``address``; opens or renews the peer's lease.
 
     Reply: ``{"lease_ms": int}``, the time until the lease expires. A content may be joined before
@@ -63,7 +62,7 @@ class Join(Operation):
 
 
 @write("join_many", since=8, role=READER, names=None, phrase=None)
-class JoinMany(Operation):
+class JoinMany(Operation, frozen=True):
     """Do a ``join`` for each of ``contents``, in order, until one meets a limit.
 
     Reply: ``{"lease_ms": int, "joined": int}``; ``limit_reached`` if none was joined. With
@@ -95,7 +94,7 @@ class JoinMany(Operation):
 
 
 @write("complete", since=1, role=READER, names=None, phrase=None)
-class Complete(Operation):
+class Complete(Operation, frozen=True):
     """Announce that ``peer`` has all of ``content``. Reply: ``{}``; ``not_found``: join first."""
 
     cost = OF_A_SWARM
@@ -109,7 +108,7 @@ class Complete(Operation):
 
 
 @write("leave", since=1, role=READER, names=None, phrase=None)
-class Leave(Operation):
+class Leave(Operation, frozen=True):
     """Remove ``peer`` from the swarm of ``content``, or from all its swarms when that is empty.
 
     Reply: ``{"left": int}``, the number of swarms left, 0 if the peer was in none. The lease ends
@@ -128,7 +127,7 @@ class Leave(Operation):
 
 
 @control("renew", role=READER, phrase=None)
-class Renew(Operation):
+class Renew(Operation, frozen=True):
     """Renew the lease of ``peer``. Reply: ``{"lease_ms": int}``; ``not_found``: join again.
 
     Trackers log renewals together: :data:`~tracker_raft.protocol.operation_list.RENEW_MANY`.
@@ -143,7 +142,7 @@ class Renew(Operation):
 
 
 @read("peers", role=READER)
-class Peers(Operation):
+class Peers(Operation, frozen=True):
     """The peers that serve ``content``: complete ones first, then partial ones, each by name.
 
     Reply: ``{"peers": [PeerRecord...], "total": int}``; an unknown content has none. ``skip``
@@ -176,7 +175,7 @@ class Peers(Operation):
 
 
 @control("invite", role=READER, phrase=None)
-class Invite(Operation):
+class Invite(Operation, frozen=True):
     """Ask ``peers``, which the caller cannot connect to, to connect to the caller at ``address``.
 
     Reply: ``{"asked": [peer...]}``, the peers that were waiting for invitations at this tracker. It
@@ -184,9 +183,11 @@ class Invite(Operation):
     invited peer presents :func:`token_for` of it.
     """
 
+    secret_fields = ("token",)
+
     peers: tuple[str, ...]
     address: str
-    token: bytes = field(repr=False)
+    token: bytes
 
     def __post_init__(self) -> None:
         if not isinstance(self.peers, list | tuple) or not 1 <= len(self.peers) <= INVITED_MAX:
@@ -201,7 +202,7 @@ class Invite(Operation):
 
 
 @control("invitations", role=READER, phrase=None)
-class Invitations(Operation):
+class Invitations(Operation, frozen=True):
     """Wait up to ``wait_ms`` for invitations of ``peer``.
 
     Reply: ``{"invitations": [[address, token]...]}``, each sent once; empty after ``wait_ms``.

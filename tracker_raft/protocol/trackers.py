@@ -19,12 +19,12 @@ from tracker_raft.protocol.roles import OPERATOR, READER
 
 
 @control("status", role=OPERATOR, phrase=None)
-class Status(Operation):
+class Status(Operation, frozen=True):
     """The status of this tracker. Reply: see ``docs/internals/protocol.md``."""
 
 
 @control("stats", role=READER, phrase=None)
-class ReadStats(Operation):
+class ReadStats(Operation, frozen=True):
     """The cluster as this tracker sees it. Reply: ``{"json": text}`` with the document that
     ``docs/internals/stats.md`` describes.
     Readers and publishers get only what ``rollout`` and ``agents``
@@ -32,14 +32,14 @@ class ReadStats(Operation):
 
 
 @control("ping", role=READER, phrase=None, anonymous=True)
-class Ping(Operation):
+class Ping(Operation, frozen=True):
     """Check that the tracker responds. Reply: ``{}``, at once, even under load."""
 
     is_heartbeat = True
 
 
 @control("transfer_leadership", role=OPERATOR, phrase=None)
-class TransferLeadership(Operation):
+class TransferLeadership(Operation, frozen=True):
     """Ask the leader to transfer leadership to the tracker ``to``. None means the most up-to-date
     follower.
 
@@ -55,7 +55,7 @@ class TransferLeadership(Operation):
 
 
 @control("add_node", role=OPERATOR, phrase="added the tracker {detail}")
-class AddNode(Operation):
+class AddNode(Operation, frozen=True):
     """Ask the leader to add a node that waits to join (``node --join``). The node is a learner
     until it has caught up, and then a voter.
 
@@ -76,7 +76,7 @@ class AddNode(Operation):
 
 
 @control("remove_node", role=OPERATOR, phrase="removed the tracker {detail}")
-class RemoveNode(Operation):
+class RemoveNode(Operation, frozen=True):
     """Ask the leader to remove ``node`` from the cluster.
 
     Reply: ``{"node", "incarnation", "index"}`` once that is committed; a repeated request gets the
@@ -96,7 +96,7 @@ def _check_node(node: str) -> None:
 
 
 @control("snapshot", role=OPERATOR, phrase=None)
-class TakeSnapshot(Operation):
+class TakeSnapshot(Operation, frozen=True):
     """Take a durable snapshot that includes entry ``index``; 0: all entries applied so far.
 
     Reply: ``{"index", "term", "bytes", "sha256"}``. With ``hold`` the file stays readable by
@@ -112,7 +112,7 @@ class TakeSnapshot(Operation):
 
 
 @control("snapshot_part", role=OPERATOR, phrase=None)
-class SnapshotPart(Operation):
+class SnapshotPart(Operation, frozen=True):
     """Read a snapshot that this tracker holds. Reply: ``{"data": bytes}``, from ``offset`` on.
 
     ``not_found`` when it no longer holds the snapshot: take another one.
@@ -127,7 +127,7 @@ class SnapshotPart(Operation):
 
 
 @control("log", role=OPERATOR, phrase=None)
-class ReadLog(Operation):
+class ReadLog(Operation, frozen=True):
     """The last ``limit`` entries of this tracker's log. Reply: ``docs/internals/protocol.md``."""
 
     limit: int = 100

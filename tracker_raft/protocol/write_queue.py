@@ -8,7 +8,7 @@ from tracker_raft.protocol.roles import PUBLISHER
 
 
 @control("queue_write", role=PUBLISHER, phrase=None)
-class QueueWrite(Operation):
+class QueueWrite(Operation, frozen=True):
     """Wait in the leader's queue for ``name``, or with ``done`` leave it. The caller chooses a
     random ``writer`` id for each write. No write needs a place in the queue.
 
@@ -26,5 +26,5 @@ class QueueWrite(Operation):
 
 
 @control("queue_job", role=PUBLISHER, phrase=None)
-class QueueJob(QueueWrite):
+class QueueJob(QueueWrite, frozen=True):
     """As ``queue_write``, but in the queue of the jobs that merge their files into ``name``."""

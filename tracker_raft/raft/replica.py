@@ -23,7 +23,7 @@ from __future__ import annotations
 import logging
 import math
 from collections.abc import Callable, Hashable
-from dataclasses import replace
+from copy import replace
 from typing import Any
 
 from tracker_raft.config import NodeConfig

@@ -16,6 +16,8 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Final, Protocol
 
+from msgspec import Struct
+
 from tracker_raft.errors import NotFound, P2PError, Unavailable
 from tracker_raft.protocol.operation import Level
 from tracker_raft.protocol.trackers import SnapshotPart, TakeSnapshot
@@ -24,7 +26,6 @@ from tracker_raft.raft.replica import Replica
 from tracker_raft.raft.snapshot import file as snapshots
 from tracker_raft.raft.snapshot.file import Snapshot
 from tracker_raft.support.net.budgets import Reservation, Reservations
-from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system import syscalls
 
 PART_BYTES: Final = 256 * 1024
@@ -45,8 +46,7 @@ class SnapshotClient(Hashable, Protocol):
     owner: str
 
 
-@dataclass(slots=True)
-class _Held:
+class _Held(Struct):
     file: int
     claim: Reservation
     size: int

@@ -8,13 +8,14 @@ from __future__ import annotations
 from collections.abc import Callable, Hashable, Iterable
 from typing import Final
 
+from msgspec import Struct
+
 from tracker_raft.errors import P2PError, ShuttingDown
 from tracker_raft.raft.interfaces import Scheduler
 from tracker_raft.raft.proposals.pending import Reply
 from tracker_raft.server.long_polls import LongPolls
 from tracker_raft.support.boundary import Boundary
 from tracker_raft.support.net.budgets import Reservation, Reservations
-from tracker_raft.support.structs import dataclass
 
 STOPPING: Final = "this tracker is stopping; try another one"
 
@@ -22,8 +23,7 @@ PollCallback = Callable[[Reply], None]
 """A callback that receives the reply to a long poll, exactly once."""
 
 
-@dataclass(slots=True, eq=False)
-class PeerPoll:
+class PeerPoll(Struct, eq=False):
     """A long poll that waits for an event about one peer."""
 
     peer: str

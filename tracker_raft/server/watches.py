@@ -32,11 +32,11 @@ What to re-check when you change it: every watch in a group must have examined a
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterator
-from dataclasses import field
 from functools import partial
 from itertools import chain
 from typing import Any, Final, Protocol
 
+from msgspec import Struct, field
 from sortedcontainers import SortedDict
 
 from tracker_raft.config import WireLimits
@@ -52,7 +52,6 @@ from tracker_raft.raft.proposals.pending import Reply, ReplyCallback
 from tracker_raft.server.long_polls import LongPolls
 from tracker_raft.support.boundary import Boundary
 from tracker_raft.support.net.budgets import Reservation, Reservations
-from tracker_raft.support.structs import dataclass
 
 ITERATION_S: Final = 0.001
 """Time for examining changes in one iteration."""
@@ -76,8 +75,7 @@ class ChangeSource(Protocol):
     def leader(self) -> str | None: ...
 
 
-@dataclass(slots=True, eq=False)
-class _Group:
+class _Group(Struct, eq=False):
     """Watches of one prefix by one principal."""
 
     actor: Actor | None
@@ -88,8 +86,7 @@ class _Group:
     watches."""
 
 
-@dataclass(slots=True, eq=False)
-class _Waiting:
+class _Waiting(Struct, eq=False):
     """A waiting watch."""
 
     wanted: WatchChanges

@@ -11,12 +11,13 @@ from __future__ import annotations
 from collections.abc import Hashable
 from typing import Final
 
+from msgspec import Struct
+
 from tracker_raft.protocol.write_queue import QueueWrite
 from tracker_raft.raft.interfaces import Handle, Scheduler
 from tracker_raft.server.peer_polls import PeerPoll, PeerPolls, PollCallback
 from tracker_raft.support.boundary import Boundary
 from tracker_raft.support.net.budgets import Reservation, Reservations
-from tracker_raft.support.structs import dataclass
 
 HOLD_S: Final = 1.0
 """The first writer of a queue loses its place after this time, so a stalled one blocks nobody."""
@@ -27,8 +28,7 @@ POLL_S: Final = 1.0
 request."""
 
 
-@dataclass(slots=True, eq=False)
-class _Place:
+class _Place(Struct, eq=False):
     name: str
     writer: int
     owner: Hashable

@@ -15,6 +15,7 @@ import json
 import os
 import re
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
 from enum import StrEnum
 from pathlib import Path
 from typing import Any, Final, Self
@@ -35,7 +36,6 @@ from tracker_raft.support.arguments import (
     check_fields,
     checked,
 )
-from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system.own_files import make_directories, read_own, write_whole
 from tracker_raft.support.system.user_dirs import APP, NO_HOME, user_config, user_state
 from tracker_raft.support.values import decoded, rate_of, switch_of, text_of

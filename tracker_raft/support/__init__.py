@@ -23,7 +23,6 @@ These modules keep the public API strict:
 The others are small helpers:
 
 * :mod:`.boundary` keeps an unexpected exception from stopping a tracker.
-* :mod:`.structs` makes dataclasses that are quick to import.
 * :mod:`.bounded` keeps a cache within its limit.
 * :mod:`.lateness` decides when work is late, and gets a spare attempt.
 * :mod:`.backoff` computes the pauses between retries, and :mod:`.histogram` counts durations.

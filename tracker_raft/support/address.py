@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import ipaddress
+from dataclasses import dataclass
 
 from tracker_raft.errors import BadRequest
-from tracker_raft.support.structs import dataclass
 
 ADDRESS_CHARS_MAX = 262
 """The greatest length of an address: a host name of 253 characters, brackets, a colon and a

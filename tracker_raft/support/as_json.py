@@ -8,6 +8,8 @@ from datetime import date, timedelta
 from enum import Enum
 from typing import Any
 
+from msgspec import Struct, structs
+
 
 class HexBytes(bytes):
     """Bytes that are no text, such as an id or a signature. Their text form is hexadecimal.
@@ -83,6 +85,8 @@ def json_ready(value: object) -> Any:
     if dataclasses.is_dataclass(value):
         has_text_form = type(value).__str__ is not object.__str__  # as an address has
         return str(value) if has_text_form else _fields_of(value)
+    if isinstance(value, Struct):
+        return json_ready(structs.asdict(value))
     raise TypeError(f"{type(value).__name__} has no form in JSON")
 
 

@@ -24,8 +24,9 @@ import traceback
 from collections.abc import Callable
 from typing import Any, Final
 
+from msgspec import Struct
+
 from tracker_raft.errors import Internal
-from tracker_raft.support.structs import dataclass
 
 log = logging.getLogger(__name__)
 
@@ -42,8 +43,7 @@ FRAMES_MAX: Final = 8
 """The most frames in a logged traceback. The innermost ones are kept."""
 
 
-@dataclass(slots=True)
-class _Place:
+class _Place(Struct):
     count: int = 0
     unlogged: int = 0
     """Failures since the last log line."""

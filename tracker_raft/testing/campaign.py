@@ -6,14 +6,15 @@ from __future__ import annotations
 import json
 from collections.abc import Callable
 from contextlib import nullcontext, suppress
-from dataclasses import asdict
+from dataclasses import asdict, dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 from types import TracebackType
 from typing import Any, Protocol, Self
 
+from msgspec import Struct
+
 from tracker_raft.errors import Damaged, NotFound, P2PError
-from tracker_raft.support.structs import dataclass
 from tracker_raft.testing.chaos import Chaos
 from tracker_raft.testing.cluster import ChaosCluster
 from tracker_raft.testing.directories import remove_leftovers
@@ -50,8 +51,7 @@ class Plan:
         return " ".join([*words, *(f"--nemesis {name}" for name in self.nemeses)])
 
 
-@dataclass(slots=True)
-class CampaignRun:
+class CampaignRun(Struct):
     """The record of a finished chaos run: its plan, its history and its observations."""
 
     plan: Plan

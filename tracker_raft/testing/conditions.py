@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import random
-
-from tracker_raft.support.structs import dataclass
+from dataclasses import dataclass
 
 RETRANSMISSION_S = 0.2
 """The least retransmission time-out of Linux."""

@@ -9,7 +9,7 @@ from __future__ import annotations
 from bisect import bisect_left, bisect_right
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from dataclasses import asdict, field
+from dataclasses import asdict, dataclass, field
 from itertools import pairwise
 from typing import Any, NamedTuple, Self
 
@@ -22,7 +22,6 @@ from tracker_raft.support.arguments import (
 )
 from tracker_raft.support.as_json import AsJson
 from tracker_raft.support.output.units import first_few
-from tracker_raft.support.structs import dataclass
 from tracker_raft.testing.linearizability import (
     FaultInterval,
     History,

@@ -15,8 +15,9 @@ from collections.abc import Iterable, Sequence
 from statistics import median
 from typing import Final, NamedTuple
 
+from msgspec import Struct
+
 from tracker_raft.config import MIB
-from tracker_raft.support.structs import dataclass
 
 JUDGED_S: Final = 20 * 60.0
 GROWTH: Final = 0.1
@@ -44,8 +45,7 @@ class Usage(NamedTuple):
     disk: int
 
 
-@dataclass(frozen=True, slots=True)
-class Resource:
+class Resource(Struct, frozen=True):
     """A measured resource: its field in :class:`Usage`, the growth that is tolerated, and its unit
     for display."""
 
@@ -66,8 +66,7 @@ RESOURCES: Final = (
 )
 
 
-@dataclass(frozen=True, slots=True)
-class Trend:
+class Trend(Struct, frozen=True):
     """The highest use of one resource by any tracker, early and late in a run."""
 
     resource: Resource

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
 from random import Random
 
 from tracker_raft.support.as_json import AsJson
-from tracker_raft.support.structs import dataclass
 
 HOLD_S = 0.5, 2.0
 """The shortest and the longest time that a fault lasts by default."""

@@ -8,10 +8,8 @@ from __future__ import annotations
 
 import mmap
 import struct
-from dataclasses import astuple
+from dataclasses import astuple, dataclass
 from pathlib import Path
-
-from tracker_raft.support.structs import dataclass
 
 
 @dataclass(frozen=True, slots=True)

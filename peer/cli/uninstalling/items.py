@@ -7,13 +7,12 @@ import re
 import stat
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
-from dataclasses import field
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TypeAlias
 
 from peer.files import removal
 from peer.files.delivery import whole_file
-from tracker_raft.support.structs import dataclass
 
 Shape: TypeAlias = Mapping[str, "Shape | None"]
 """The entries of a directory that this program creates, as a map from name patterns to nested

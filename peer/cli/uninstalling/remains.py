@@ -5,13 +5,13 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import Iterator
+from dataclasses import dataclass
 from pathlib import Path
 from shlex import quote
 from typing import Final
 
 from peer.cli.uninstalling.items import entries
 from tracker_raft.settings import CONFIG_ENV, NO_IDENTITY, joined_identity
-from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system.user_dirs import user_config
 
 DISTRIBUTION: Final = "tracker-raft"

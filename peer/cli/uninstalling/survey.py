@@ -7,7 +7,7 @@ import re
 import shlex
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
-from dataclasses import field
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from peer.cli.uninstalling import layouts
@@ -30,7 +30,6 @@ from tracker_raft.cluster.single_trackers import own_trackers
 from tracker_raft.cluster.state import Layout
 from tracker_raft.errors import P2PError
 from tracker_raft.identity import mounted, own_clusters
-from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system.user_dirs import (
     APP,
     fish_completions,

@@ -12,6 +12,8 @@ from concurrent.futures import Future
 from functools import partial
 from typing import Final
 
+from msgspec import Struct
+
 from peer.fleet.agent.causes import code_of
 from peer.fleet.agent.reports import failure_report
 from peer.tasks import Cancel, Job, Jobs, Scope
@@ -21,7 +23,6 @@ from tracker_raft.fleet.protocol.agents import AgentReport
 from tracker_raft.fleet.protocol.failure_codes import FailureCode
 from tracker_raft.origins.protocol.placed_repos import mark_of
 from tracker_raft.support.backoff import backoff_s
-from tracker_raft.support.structs import dataclass
 
 RETRY_S: Final = 10.0
 """The pause after a failed read. It doubles each time, because an origin may be large and its hash
@@ -37,8 +38,7 @@ OnProgress = Callable[[int, int], None]
 Work = Callable[[str, Cancel, OnProgress], object]
 
 
-@dataclass(slots=True, eq=False)
-class _Placed:
+class _Placed(Struct, eq=False):
     name: str
     attempt: _Attempt | None = None
     due_s: float = 0.0

@@ -26,9 +26,11 @@ from __future__ import annotations
 import math
 from collections import Counter
 from collections.abc import Collection, Container, Iterable, Mapping, Sequence, Set
-from dataclasses import field, replace
+from copy import replace
 from enum import IntEnum, auto
 from typing import Final, NamedTuple, Protocol
+
+from msgspec import Struct, field
 
 from peer.fleet.agent.reports import failure_report, progress_report
 from peer.progress import Progress
@@ -38,7 +40,6 @@ from tracker_raft.protocol.records import FileRecord
 from tracker_raft.protocol.signatures import STAGED_AT_MS, time_of
 from tracker_raft.support.backoff import backoff_s
 from tracker_raft.support.lateness import BEAT_S
-from tracker_raft.support.structs import dataclass
 
 RETRY_MIN_S: Final = 5.0
 RETRY_MAX_S: Final = 60.0
@@ -108,8 +109,7 @@ class Task(NamedTuple):
     mark: bytes = b""
 
 
-@dataclass(frozen=True, slots=True)
-class Failure:
+class Failure(Struct, frozen=True):
     reason: str
     retries: int
     retry_at_s: float
@@ -162,8 +162,7 @@ class Unfinished(Protocol):
     def pinned(self) -> bool: ...
 
 
-@dataclass(frozen=True, slots=True)
-class Memory:
+class Memory(Struct, frozen=True):
     """Holds what the agent knows from earlier passes. Each plan drops what is no longer true."""
 
     switched: Mapping[str, bytes] = field(default_factory=dict)
@@ -194,8 +193,7 @@ class Memory:
         return replace(self, unpublished=self.unpublished | {content})
 
 
-@dataclass(frozen=True, slots=True)
-class Observed:
+class Observed(Struct, frozen=True):
     """Holds everything that a plan depends on."""
 
     now_s: float = 0.0
@@ -225,8 +223,7 @@ class Observed:
     """These tasks have succeeded since the last pass."""
 
 
-@dataclass(slots=True)
-class PassPlan:
+class PassPlan(Struct):
     """Holds everything that the reconciler does and reports in one pass."""
 
     needed: dict[Task, str] = field(default_factory=dict)

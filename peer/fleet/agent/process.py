@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Final
 
 import psutil
+from msgspec import Struct
 
 from peer.fleet.agent.ownership import OWNER_NAME
 from peer.fleet.agent_socket.connection import AgentFailed, LocalAgent
@@ -24,7 +25,6 @@ from peer.fleet.store.local.location import store_beside
 from tracker_raft.cluster.process import GONE_POLL_S, KILL_TIMEOUT_S
 from tracker_raft.cluster.state import ProcessMark
 from tracker_raft.errors import LocalError
-from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system.own_files import is_locked
 
 STOP_GRACE_S: Final = 30.0
@@ -33,8 +33,7 @@ UNIT_VARIABLE: Final = "INVOCATION_ID"
 """The environment variable that systemd sets for the processes of a unit."""
 
 
-@dataclass(frozen=True, slots=True)
-class Unit:
+class Unit(Struct, frozen=True):
     """A systemd service."""
 
     name: str
@@ -46,8 +45,7 @@ class Unit:
         return f"{program} {verb} {shlex.quote(self.name)}"
 
 
-@dataclass(frozen=True, slots=True)
-class AgentProcess:
+class AgentProcess(Struct, frozen=True):
     """A running agent of this user. ``unit`` is the systemd service whose main process it is."""
 
     mark: ProcessMark

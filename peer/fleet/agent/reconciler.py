@@ -16,9 +16,11 @@ from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import Future
 from contextlib import contextmanager
-from dataclasses import replace
+from copy import replace
 from functools import partial
 from typing import Any, Final
+
+from msgspec import Struct
 
 from peer.fleet.agent.assignments import Assigned
 from peer.fleet.agent.causes import code_of
@@ -62,7 +64,6 @@ from tracker_raft.fleet.protocol.failure_codes import FailureCode
 from tracker_raft.origins.protocol.placed_repos import mark_of, no_mirror_for
 from tracker_raft.protocol.failure_phrases import NO_PEER
 from tracker_raft.protocol.records import FileRecord
-from tracker_raft.support.structs import dataclass
 
 LOOK_S: Final = 2.0
 """The interval of the passes while something is left to do, but no task runs."""
@@ -79,8 +80,7 @@ NO_SOURCE: Final = f"{NO_PEER} serves this version; the agent fetches others fir
 _log = logging.getLogger(__name__)
 
 
-@dataclass(frozen=True, slots=True)
-class _Begun:
+class _Begun(Struct, frozen=True):
     done: Future[Any]
     at_s: float
     fetch: ContentFetch | None = None
@@ -104,8 +104,7 @@ class _Begun:
         return Running(now_s - self.at_s, fetch.moment, fetch.is_sourceless, fetch.silent_s)
 
 
-@dataclass(frozen=True, slots=True)
-class Parts:
+class Parts(Struct, frozen=True):
     """Holds the parts that the reconciler observes and acts on."""
 
     store: ContentStore

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import field
+from dataclasses import dataclass, field
 from datetime import datetime
 from enum import Enum
 from pathlib import Path
@@ -14,7 +14,6 @@ from tracker_raft.errors import LocalError
 from tracker_raft.fleet.protocol.presence import NO_WORKERS, ServerReport
 from tracker_raft.protocol.meta import NO_META
 from tracker_raft.protocol.records import FileRecord
-from tracker_raft.support.structs import dataclass
 
 NO_SERVER: Final = "no server runs on this host"
 """The outcome of a switch command that found no server on the host. The command has not failed, but

@@ -18,7 +18,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Container, Mapping
 from concurrent.futures import Future
-from dataclasses import replace
+from copy import replace
 from functools import partial
 from typing import Final, NamedTuple
 

@@ -7,7 +7,7 @@ import sys
 import time
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 from shlex import quote
 from typing import TYPE_CHECKING, Any

@@ -23,7 +23,7 @@ import re
 import threading
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 from typing import Final, NamedTuple
 

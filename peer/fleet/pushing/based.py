@@ -13,7 +13,7 @@ import logging
 import random
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack, suppress
-from dataclasses import replace
+from copy import replace
 from typing import Final, NamedTuple
 
 from peer.content.manifest import Kind, Manifest

@@ -10,7 +10,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable
 from contextlib import closing, suppress
-from dataclasses import replace
+from copy import replace
 from functools import partial
 from typing import Any, NamedTuple, Protocol
 

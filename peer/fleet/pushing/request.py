@@ -4,8 +4,11 @@ from __future__ import annotations
 
 import os
 from collections.abc import Mapping, Sequence
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import Final, NamedTuple
+
+import msgspec
+from msgspec import Struct
 
 from peer.content.file_filter import compile_patterns
 from peer.content.manifest import Manifest
@@ -26,7 +29,6 @@ from tracker_raft.protocol.meta import Meta, given_meta
 from tracker_raft.protocol.records import FileRecord
 from tracker_raft.protocol.retention import OWN_KEPT_MAX
 from tracker_raft.support.as_json import AsJson
-from tracker_raft.support.structs import dataclass
 from tracker_raft.support.values import labels_of
 
 COPIES: Final = 2
@@ -133,8 +135,7 @@ class TakeOut(NamedTuple):
     parent: int
 
 
-@dataclass(frozen=True, slots=True)
-class PushRequest:
+class PushRequest(Struct, frozen=True):
     """The arguments of :func:`peer.push`. Raises :class:`BadRequest` for invalid ones."""
 
     path: str | os.PathLike[str]
@@ -144,7 +145,7 @@ class PushRequest:
     on: str | None = None
     follow_links: bool = False
     rehash: bool = False
-    selection: Selection | None = field(default_factory=Selection)
+    selection: Selection | None = msgspec.field(default_factory=Selection)
     """The patterns that choose the files to push. None takes every file, whatever ``.p2pignore``
     says."""
     allow_empty: bool = False

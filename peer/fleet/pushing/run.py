@@ -11,7 +11,7 @@ import os
 import threading
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import replace
+from copy import replace
 from typing import Any, Final, Protocol, TypeVar
 
 from peer.content.manifest import Manifest, content_id

@@ -14,21 +14,21 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import replace
+from copy import replace
 from typing import Final
+
+from msgspec import Struct
 
 from peer.fleet.store.eviction import Total
 from peer.fleet.store.files import ContentFiles
 from peer.fleet.store.inventory import Inventory, StoredContent
 from peer.fleet.store.layout import ContentDirectory, StoreLayout
-from tracker_raft.support.structs import dataclass
 
 HISTORY_MAX: Final = 4096
 """The number of changes that :meth:`Catalog.changed_since` remembers."""
 
 
-@dataclass(frozen=True, slots=True)
-class Known:
+class Known(Struct, frozen=True):
     """The catalog's entry for one stored or incoming content."""
 
     entry: ContentDirectory
@@ -40,8 +40,7 @@ class Known:
     base: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class Snapshot:
+class Snapshot(Struct, frozen=True):
     """The contents that a store held at one
     :meth:`~peer.fleet.store.store.ContentStore.revision`."""
 

@@ -7,7 +7,7 @@ thousands of contents, so only those that are next in the order are ranked.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence, Set
-from dataclasses import replace
+from copy import replace
 from itertools import starmap
 from typing import Final, NamedTuple, Protocol
 

@@ -9,12 +9,13 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import replace
+from copy import replace
 from heapq import nsmallest
 from typing import Final, NamedTuple
 
+from msgspec import Struct
+
 from tracker_raft.protocol.reasons import Worth
-from tracker_raft.support.structs import dataclass
 
 RECORD_INODES: Final = 2
 """Beside its files, each content takes at least a directory and a manifest."""
@@ -24,8 +25,7 @@ FileSizes = Mapping[bytes, int]
 """The different files of a content (:mod:`peer.fleet.store.files`), with their sizes."""
 
 
-@dataclass(frozen=True, slots=True)
-class Holding:
+class Holding(Struct, frozen=True):
     """A stored or incoming content, with the facts that decide whether it is evicted."""
 
     content: bytes
@@ -124,8 +124,7 @@ def to_evict(holdings: Iterable[Holding], new: FileSizes, limit_bytes: int) -> l
     return going[::-1]
 
 
-@dataclass(frozen=True, slots=True)
-class Space:
+class Space(Struct, frozen=True):
     """The limits on the space that all files of a store may take."""
 
     disk_bytes: int

@@ -11,8 +11,9 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Mapping, Sequence
 
+from msgspec import Struct
+
 from peer.content.manifest import FileEntry, Manifest
-from tracker_raft.support.structs import dataclass
 
 
 def file_key(entry: FileEntry, piece_bytes: int) -> bytes:
@@ -27,8 +28,7 @@ def file_keys(manifest: Manifest) -> list[bytes]:
     return [file_key(entry, manifest.piece_bytes) for entry in manifest.files]
 
 
-@dataclass(frozen=True, slots=True)
-class ContentFiles:
+class ContentFiles(Struct, frozen=True):
     """The files of a content."""
 
     size: int

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import stat
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from functools import lru_cache
 from typing import Final
 
@@ -14,7 +15,6 @@ from peer.files.scan import Scanned, SourceFile
 from peer.fleet.store.file_times import is_marked, state_of
 from peer.fleet.store.files import ContentFiles, file_keys, files_of
 from peer.fleet.store.layout import ContentDirectory, StoreLayout
-from tracker_raft.support.structs import dataclass
 
 SMALL_BYTES: Final = 4096
 """Several manifests up to this size stay decoded, because their fetches run side by side."""

@@ -47,13 +47,12 @@ import re
 import stat
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
-from dataclasses import field
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from peer.fleet.store.disk import DISK, Disk, Place
 from peer.fleet.store.file_times import mark
 from tracker_raft.errors import LocalError
-from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system import forks, locks
 from tracker_raft.support.system.own_files import require_own_directory
 

@@ -6,8 +6,9 @@ import re
 from collections.abc import Iterable
 from typing import Final
 
+from msgspec import Struct
+
 from tracker_raft.errors import BadRequest
-from tracker_raft.support.structs import dataclass
 from tracker_raft.support.values import size_of
 
 BLOCK_BYTES: Final = 4096
@@ -17,8 +18,7 @@ BARE_BYTES_MIN: Final = 1_000_000
 bytes."""
 
 
-@dataclass(frozen=True, slots=True)
-class Reserve:
+class Reserve(Struct, frozen=True):
     """The free space that a store leaves on its disk, by evicting what it can."""
 
     percent: float = 0.0

@@ -12,7 +12,7 @@ import contextlib
 import threading
 from collections import Counter
 from collections.abc import Callable, Container, Iterable, Mapping, Sequence
-from dataclasses import replace
+from copy import replace
 from enum import StrEnum
 from functools import partial
 from pathlib import Path

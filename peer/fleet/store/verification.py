@@ -5,7 +5,8 @@ from __future__ import annotations
 import errno
 import os
 from collections.abc import Callable, Generator, Iterable
-from dataclasses import field
+
+from msgspec import Struct, field
 
 from peer.content.manifest import Manifest
 from peer.files.partial import current_umask
@@ -13,7 +14,6 @@ from peer.files.scan import SourceFile
 from peer.fleet.store.disk import Disk
 from peer.fleet.store.file_times import is_marked, mark
 from peer.reading.checked_file import DamagedFile, PublishedFile
-from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system.descriptors import SHORT
 
 SAVE_BYTES = 256 * 1024 * 1024
@@ -58,8 +58,7 @@ def _open(source: SourceFile, disk: Disk) -> int | None:
         return None
 
 
-@dataclass(frozen=True, slots=True)
-class VerificationPass:
+class VerificationPass(Struct, frozen=True):
     """One pass that hashes the files of a content to find damage."""
 
     manifest: Manifest

@@ -11,6 +11,8 @@ from datetime import UTC, datetime, timedelta
 from functools import partial
 from typing import Any, Final, NamedTuple
 
+from msgspec import Struct
+
 from peer.content.tree import FileTree, is_one_file
 from peer.fleet.loads import LOADS
 from peer.fleet.own_changes import is_outdated, last_push, moment
@@ -25,7 +27,6 @@ from tracker_raft.errors import BadRequest, NotFound, P2PError
 from tracker_raft.protocol.fields import parse_content_hex
 from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.bounded import drop_oldest
-from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system import real_time as time
 
 LOOKUPS_MAX: Final = 10_000
@@ -39,8 +40,7 @@ zone."""
 Info = dict[str, Any]
 
 
-@dataclass(frozen=True, slots=True)
-class VersionEntry:
+class VersionEntry(Struct, frozen=True):
     """A file or directory of one version."""
 
     content: bytes

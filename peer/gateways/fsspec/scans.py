@@ -22,9 +22,10 @@ import os
 import threading
 import time
 from collections.abc import Callable, Hashable
-from dataclasses import dataclass, field
 from typing import Final
 from weakref import WeakKeyDictionary
+
+from msgspec import Struct, field
 
 from peer.fleet.own_changes import is_outdated_on_request, last_push, moment
 from peer.gateways.holds import BEHIND_S, PAUSE_S, Hold, VersionGone
@@ -57,8 +58,7 @@ def _polled(poll: Poll) -> int:
 _Threads = WeakKeyDictionary[object, tuple[bytes, float]]
 
 
-@dataclass(slots=True)
-class _Scan:
+class _Scan(Struct):
     found: Resolved
     asked: int
     """The moment of the look-up with which it began."""

@@ -13,6 +13,8 @@ from concurrent.futures import Future
 from contextlib import closing, suppress
 from typing import Final
 
+from msgspec import Struct
+
 from peer.content.manifest import FileEntry
 from peer.content.pieces import HASH_BYTES
 from peer.gateways.http.responses import PART_BYTES, OpenedFile
@@ -22,7 +24,6 @@ from peer.tasks.scope import Scope
 from tracker_raft.config import MIB
 from tracker_raft.errors import P2PError
 from tracker_raft.support.http.messages import Part
-from tracker_raft.support.structs import dataclass
 
 FOOTER_BYTES_MAX: Final = 256 * 1024
 """A client that reads only this much of a file's end has not downloaded it."""
@@ -30,8 +31,7 @@ LISTED_BYTES_MAX: Final = 1024 * MIB
 """A listing waits for this many bytes of other stored files. More are hashed in the background."""
 
 
-@dataclass(frozen=True, slots=True)
-class OwnFile:
+class OwnFile(Struct, frozen=True):
     content: bytes
     entry: FileEntry
     key: bytes

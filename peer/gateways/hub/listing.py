@@ -5,12 +5,13 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import Any, Final
 from urllib.parse import quote
 
+from msgspec import Struct
+
 from peer.gateways.pull_through.blob import Refusal
-from tracker_raft.support.structs import dataclass
 
 COMMIT: Final = re.compile("[0-9a-f]{40}(?:[0-9a-f]{24})?")
 """The pattern of a commit id, and also of a file's hash. A repository uses SHA-1 or SHA-256."""
@@ -37,8 +38,7 @@ class HubRefusal(Refusal):
         return self.reason == "RepoNotFound" or (self.status == 401 and not self.reason)
 
 
-@dataclass(frozen=True, slots=True)
-class Repo:
+class Repo(Struct, frozen=True):
     kind: str
     """The type of the repository, such as ``models`` or ``datasets``."""
     name: str
@@ -76,8 +76,7 @@ class Revision:
         return HubRefusal(text, 404, "EntryNotFound", self.commit)
 
 
-@dataclass(frozen=True, slots=True)
-class HubFile:
+class HubFile(Struct, frozen=True):
     path: str
     size: int
     digest: bytes

@@ -7,8 +7,10 @@ A commit is the start of a content id.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import replace
+from copy import replace
 from typing import Final
+
+from msgspec import Struct
 
 from peer.content.tree import FileTree
 from peer.fleet.store.files import file_keys
@@ -22,7 +24,6 @@ from peer.transfer.download.request import Resolved
 from tracker_raft.errors import BadRequest, NotFound, P2PError, Refused, Unavailable
 from tracker_raft.protocol.fields import check_name
 from tracker_raft.support.output.hints import quoted_command
-from tracker_raft.support.structs import dataclass
 
 TRACKERS_S: Final = 3.0
 OUTAGE_S: Final = 15.0
@@ -33,8 +34,7 @@ LINKED_MAX: Final = 100_000
 """The most extra paths that following symbolic links to directories may add to a listing."""
 
 
-@dataclass(frozen=True, slots=True)
-class OwnRevision:
+class OwnRevision(Struct, frozen=True):
     revision: Revision
     tree: Tree
     """The repository's files and folders. The row of a file has only ``type`` and ``path``."""

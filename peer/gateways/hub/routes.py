@@ -6,9 +6,10 @@ import re
 from typing import Final
 from urllib.parse import unquote
 
+from msgspec import Struct
+
 from peer.gateways.hub.listing import HubRefusal, Repo
 from tracker_raft.support.checks import is_plain_path
-from tracker_raft.support.structs import dataclass
 
 KINDS: Final = ("models", "datasets", "spaces", "kernels")
 FILE: Final = "resolve"
@@ -23,8 +24,7 @@ _CALLS: Final = ("revision", "tree", "paths-info", "refs", "commits", AUTH, XET_
 _REPO: Final = re.compile(r"\w[\w.-]{0,95}(?:/\w[\w.-]{0,95})?", re.ASCII)
 
 
-@dataclass(frozen=True, slots=True)
-class Route:
+class Route(Struct, frozen=True):
     """The API call, repository, revision and file that a request's path names. ``call`` is
     ``resolve``, ``revision``, ``tree``, ``paths-info``, ``refs``, ``commits``, or a constant of
     this module."""

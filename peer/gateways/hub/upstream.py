@@ -20,6 +20,8 @@ from functools import partial
 from typing import Any, Final
 from urllib.parse import quote, urljoin, urlsplit
 
+from msgspec import Struct
+
 from peer.fleet.store.room import NoRoom
 from peer.gateways.hub.listing import (
     BAD_TOKEN,
@@ -42,7 +44,6 @@ from peer.origins.hub import PAGES_MAX, ask_json
 from peer.origins.session import REDIRECTS_MAX, Session, is_same_server
 from peer.tasks import Scope
 from tracker_raft.errors import P2PError, Unavailable
-from tracker_raft.support.structs import dataclass
 
 BRANCH_S: Final = 5.0
 """The commit of a branch or tag is asked for again after this time."""
@@ -302,8 +303,7 @@ class Hub:
         )
 
 
-@dataclass(frozen=True, slots=True)
-class _Caller:
+class _Caller(Struct, frozen=True):
     """The Hub as a source of blobs (:class:`~peer.gateways.pull_through.blob.Upstream`), reached
     with the token in ``revision``."""
 

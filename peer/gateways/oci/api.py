@@ -6,7 +6,7 @@ import hashlib
 import logging
 from collections import deque
 from collections.abc import Callable
-from dataclasses import replace
+from copy import replace
 from typing import Final
 
 from peer.gateways.access import Access

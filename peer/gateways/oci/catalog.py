@@ -22,6 +22,8 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, Final, NamedTuple
 
+from msgspec import Struct
+
 from peer.gateways.oci.replies import Denied, QuotaSpent
 from peer.gateways.oci.routes import BLOBS, MANIFESTS, Route
 from peer.gateways.oci.shared_manifests import SharedManifests
@@ -36,7 +38,6 @@ from peer.origins.oci.names import SCHEME, Repository, hash_of, is_digest
 from peer.tasks import Scope
 from tracker_raft.errors import P2PError, Unavailable
 from tracker_raft.support.bounded import put_newest
-from tracker_raft.support.structs import dataclass
 
 FRESH_S: Final = 5.0
 """How long the registry's answer to an anonymous request is reused without asking again."""
@@ -58,8 +59,7 @@ _OWN_LOGIN: Final = "\n"
 """It stands for this host's login in a grant. No caller can send it as a header."""
 
 
-@dataclass(frozen=True, slots=True)
-class Grant:
+class Grant(Struct, frozen=True):
     """The permission for one caller to read one manifest or blob, with the registry ``client`` that
     fetches it."""
 

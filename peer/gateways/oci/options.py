@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
+from msgspec import Struct
+
 from tracker_raft.config import Address
-from tracker_raft.support.structs import dataclass
 
 DEFAULT_BIND: Final = Address("127.0.0.1", 7183)
 
 
-@dataclass(frozen=True, slots=True)
-class OciOptions:
+class OciOptions(Struct, frozen=True):
     """The settings of an agent's mirror for container images."""
 
     bind: Address = DEFAULT_BIND

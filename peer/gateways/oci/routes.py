@@ -11,17 +11,17 @@ import re
 from typing import Final
 from urllib.parse import urlencode
 
+from msgspec import Struct
+
 from peer.gateways.pull_through.blob import Refusal
 from peer.origins.oci.names import BadName, Repository, check_digest, check_reference
 from tracker_raft.support.http.messages import Request
-from tracker_raft.support.structs import dataclass
 
 MANIFESTS, BLOBS, TAGS, REFERRERS = "manifests", "blobs", "tags", "referrers"
 _ROUTE: Final = re.compile(r"/v2/(.+)/(?:(manifests|blobs|referrers)/([^/]*)|tags/list)", re.DOTALL)
 
 
-@dataclass(frozen=True, slots=True)
-class Route:
+class Route(Struct, frozen=True):
     repository: Repository
     kind: str
     reference: str

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import re
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import Final, NamedTuple, Protocol
 from urllib.parse import quote
 
@@ -12,7 +12,6 @@ from peer.fleet.agent.serving import PRIVATE_MARK
 from peer.origins.address import KeptAddress
 from peer.origins.files import Origin, OriginChanged
 from tracker_raft.errors import P2PError
-from tracker_raft.support.structs import dataclass
 
 MANIFEST_MARK: Final = "-manifest"
 _NAME: Final = re.compile(

@@ -5,8 +5,9 @@ from __future__ import annotations
 import math
 from collections import Counter
 from contextlib import suppress
-from dataclasses import dataclass, field
 from typing import Final
+
+from msgspec import Struct, field
 
 from peer.gateways.pull_through.blob import Blob, is_of_registry
 from peer.support.counters import FetchCounters
@@ -27,8 +28,7 @@ ASK_S: Final = 1.0
 _REASONS: Final = {401: "login", 403: "denied", 404: "not_found", 429: "quota", 502: "wrong_bytes"}
 
 
-@dataclass(frozen=True, slots=True)
-class Meter:
+class Meter(Struct, frozen=True):
     down: Throttle = field(default_factory=lambda: Throttle(None))
     counters: FetchCounters = field(default_factory=FetchCounters)
 

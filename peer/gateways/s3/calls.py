@@ -8,11 +8,12 @@ from collections.abc import Mapping
 from email.utils import mktime_tz, parsedate_tz
 from typing import Final
 
+from msgspec import Struct
+
 from peer.gateways.polls import Ask
 from peer.gateways.s3.options import BUCKET
 from tracker_raft.errors import P2PError
 from tracker_raft.support.http.messages import Request
-from tracker_raft.support.structs import dataclass
 
 KEYS_MAX: Final = 1000
 """The most keys on one page of a listing, as at S3."""
@@ -47,15 +48,13 @@ class S3Error(P2PError):
         self.status, self.reason, self.elements = status, reason, elements
 
 
-@dataclass(frozen=True, slots=True)
-class Call:
+class Call(Struct, frozen=True):
     """An S3 request without parameters: ListBuckets, HeadBucket or GetBucketLocation."""
 
     name: str
 
 
-@dataclass(frozen=True, slots=True)
-class GetObject:
+class GetObject(Struct, frozen=True):
     """An S3 GetObject or HeadObject request."""
 
     key: str
@@ -65,8 +64,7 @@ class GetObject:
     """The headers that the ``response-*`` parameters ask for."""
 
 
-@dataclass(frozen=True, slots=True)
-class ListObjects:
+class ListObjects(Struct, frozen=True):
     prefix: str = ""
     delimiter: str = ""
     start: str = ""

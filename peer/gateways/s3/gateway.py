@@ -5,7 +5,7 @@ from __future__ import annotations
 import socket
 import time
 from contextlib import ExitStack
-from dataclasses import replace
+from copy import replace
 from email.utils import formatdate
 from typing import Final
 

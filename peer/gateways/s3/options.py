@@ -5,16 +5,16 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
+from msgspec import Struct
+
 from tracker_raft.config import Address
-from tracker_raft.support.structs import dataclass
 
 DEFAULT_BIND: Final = Address("127.0.0.1", 7182)
 BUCKET: Final = "p2p"
 REGION: Final = "us-east-1"
 
 
-@dataclass(frozen=True, slots=True)
-class S3Options:
+class S3Options(Struct, frozen=True):
     bind: Address = DEFAULT_BIND
     names: Sequence[str] = ()
     """The prefixes of the cluster's names that every caller may read, not only the agent's user."""

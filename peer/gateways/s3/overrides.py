@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import fields
+from dataclasses import dataclass, fields
 from typing import Final
 
 from tracker_raft.support.http.messages import Response
-from tracker_raft.support.structs import dataclass
 
 _SANDBOX: Final = ("Content-Security-Policy", "sandbox")
 """The header that stops a browser from running scripts in a response. A link can make a browser

@@ -6,13 +6,12 @@ import hashlib
 import json
 import platform as machine
 from collections.abc import Mapping
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import Any, Final
 
 from peer.origins.files import OriginError
 from peer.origins.oci.names import is_digest
 from tracker_raft.config import MIB
-from tracker_raft.support.structs import dataclass
 
 MANIFEST_BYTES_MAX: Final = 4 * MIB
 """The largest manifest that is read. The specification asks registries and clients to accept this

@@ -7,9 +7,10 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final, Self
 
+from msgspec import Struct
+
 from peer.origins.files import OriginError
 from tracker_raft.origins.protocol import image_names as grammar
-from tracker_raft.support.structs import dataclass
 
 SCHEME: Final = grammar.SCHEME
 PLAIN_SCHEME: Final = "oci+http://"
@@ -27,8 +28,7 @@ class BadName(OriginError):
         self.part = part
 
 
-@dataclass(frozen=True, slots=True)
-class Repository:
+class Repository(Struct, frozen=True):
     """A repository in a registry, in the canonical spelling that :meth:`of` produces."""
 
     registry: str
@@ -57,8 +57,7 @@ class Repository:
         return f"{self}/".startswith(f"{prefix}/")
 
 
-@dataclass(frozen=True, slots=True)
-class Image:
+class Image(Struct, frozen=True):
     """The name of an image or an artifact: a repository, and a tag or digest in it."""
 
     repository: Repository

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import ExitStack
-from dataclasses import replace
+from copy import replace
 
 from peer.files.listing import Listing
 from peer.files.scan import HashProgress

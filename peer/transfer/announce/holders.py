@@ -16,9 +16,10 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Mapping
 from typing import Final
 
+from msgspec import Struct
+
 from peer.transfer.announce.lease import LEASE_S
 from tracker_raft.support.backoff import backoff_s
-from tracker_raft.support.structs import dataclass
 
 LOGGED_S: Final = 2.0
 """The trackers log a renewal within this time."""
@@ -31,8 +32,7 @@ REDIAL_S: Final = 0.5, 10.0
 """The first and the longest pause after a dial that has proved nothing."""
 
 
-@dataclass(slots=True)
-class _Holder:
+class _Holder(Struct):
     listed_s: float
     alive_s: float = -math.inf
     """It is known to have run at this time, or later."""

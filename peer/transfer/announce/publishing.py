@@ -7,7 +7,7 @@ is withdrawn.
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 from typing import Any, Self
@@ -35,7 +35,6 @@ from tracker_raft.protocol.files import Publish, other_files
 from tracker_raft.protocol.meta import given_meta, meta_text
 from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.awaiting import AsyncClosing
-from tracker_raft.support.structs import dataclass
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,9 +11,11 @@ import logging
 import os
 import threading
 from collections.abc import Callable, Hashable, Iterator
-from dataclasses import field, replace
+from copy import replace
 from functools import partial
 from typing import TYPE_CHECKING
+
+from msgspec import Struct, field
 
 from peer.content.manifest import Manifest
 from peer.content.ranges import Ranges
@@ -37,7 +39,6 @@ from tracker_raft.errors import LocalError, P2PError
 from tracker_raft.settings import Settings
 from tracker_raft.support.net.address_changes import AddressChanges
 from tracker_raft.support.net.own_addresses import is_own, loopback
-from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system.at_exit import close_at_exit
 from tracker_raft.support.system.bell import Bell
@@ -63,8 +64,7 @@ SHARED_PORTS = 10
 _log = logging.getLogger(__name__)
 
 
-@dataclass(frozen=True, slots=True)
-class RunningService:
+class RunningService(Struct, frozen=True):
     """A listening seeder. ``lease`` and ``monitor`` are None if it serves this machine only."""
 
     seeder: Seeder
@@ -75,8 +75,7 @@ class RunningService:
     process: int = field(default_factory=os.getpid)
 
 
-@dataclass(frozen=True, slots=True)
-class _Hold:
+class _Hold(Struct, frozen=True):
     """The files from which one holder serves a content."""
 
     content: Content

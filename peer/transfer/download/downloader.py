@@ -30,6 +30,8 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Protocol
 
+from msgspec import Struct
+
 from peer.content.manifest import Kind, Manifest, content_id, decode
 from peer.content.pieces import Run, Span
 from peer.content.ranges import Ranges
@@ -77,7 +79,6 @@ from tracker_raft.errors import BadRequest, Busy, P2PError, Unavailable
 from tracker_raft.protocol import failure_phrases
 from tracker_raft.protocol.fields import ContentId
 from tracker_raft.protocol.records import PeerRecord
-from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system.late_imports import LATE_IMPORT
 
@@ -136,8 +137,7 @@ class Cancelled(P2PError):
     code = "cancelled"
 
 
-@dataclass(frozen=True, slots=True)
-class DownloadOptions:
+class DownloadOptions(Struct, frozen=True):
     """The options that the caller of a download can set."""
 
     include: Sequence[str] = ()

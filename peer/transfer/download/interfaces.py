@@ -5,13 +5,14 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from typing import TYPE_CHECKING, Protocol
 
+from msgspec import Struct
+
 from peer.content.manifest import Manifest
 from peer.content.ranges import Ranges
 from peer.files.shared_files import Content
 from peer.files.store import PieceFiles
 from peer.transfer.protocol.channel import Channel
 from tracker_raft.protocol.records import PeerRecord
-from tracker_raft.support.structs import dataclass
 
 if TYPE_CHECKING:
     from peer.transfer.delta.sending import DeltaSender
@@ -29,8 +30,7 @@ class SomePeers(list[PeerRecord]):
         self.total = total
 
 
-@dataclass(frozen=True, slots=True)
-class TrackerView:
+class TrackerView(Struct, frozen=True):
     """A download's access to what the trackers know about its content."""
 
     find_peers: FindPeers

@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
+from msgspec import Struct
+
 from peer.support.boundary import BOUNDARY
 from peer.transfer.protocol.connection import Lost, NotDialled
 from peer.transfer.protocol.messages import Answered
 from tracker_raft.errors import BadRequest, Busy, Damaged, NotFound, Unavailable
-from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system.descriptors import SHORT
 
 
-@dataclass(slots=True)
-class Outcome:
+class Outcome(Struct):
     """The way in which a connection ended. ``trouble`` continues a sentence that begins with the
     peer."""
 

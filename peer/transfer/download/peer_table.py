@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Collection, Iterable
-from dataclasses import replace
+from copy import replace
 from enum import Enum, auto
 from typing import Any, NamedTuple
 

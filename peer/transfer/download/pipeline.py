@@ -14,6 +14,8 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
+from msgspec import Struct
+
 from peer.content.pieces import Run, Span, batches
 from peer.files.store import PieceFiles
 from peer.limits import DELTA_BYTES_MAX, RUN_BYTES_MAX
@@ -35,7 +37,6 @@ from peer.transfer.swarm.decisions import (
 from peer.transfer.swarm.rates import BATCH_BYTES_MAX
 from tracker_raft.errors import BadRequest, Busy
 from tracker_raft.protocol.records import PeerRecord
-from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system import syscalls
 from tracker_raft.support.system.late_imports import LATE_IMPORT
@@ -55,8 +56,7 @@ BUSY_S = 1.0
 """The pause before asking a busy peer again, if that peer did not say how long to wait."""
 
 
-@dataclass(slots=True)
-class _Pending:
+class _Pending(Struct):
     number: int
     run: Run
     cancelled: bool = False

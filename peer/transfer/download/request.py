@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Sequence
-from dataclasses import replace
+from copy import replace
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
@@ -17,7 +18,6 @@ from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.arguments import Duration, in_seconds
 from tracker_raft.support.as_json import AsJson
-from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system import real_time as time
 
 

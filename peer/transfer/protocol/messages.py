@@ -20,7 +20,6 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Mapping, Sequence
-from dataclasses import field
 from typing import Any, ClassVar, NamedTuple
 
 from peer.content.pieces import HASH_BYTES, Run
@@ -42,7 +41,6 @@ from tracker_raft.protocol.operation import Operation
 from tracker_raft.protocol.records import PeerRecord
 from tracker_raft.protocol.swarm import check_token
 from tracker_raft.support.checks import INTEGER_MAX, LABEL_BYTES_MAX, check_text
-from tracker_raft.support.structs import dataclass
 
 CANCELS_MAX = 1024
 FEATURES_MAX = 64
@@ -67,8 +65,7 @@ BASE_BYTES_MIN = 1024
 PROOF_BYTES = 16
 
 
-@dataclass(frozen=True, slots=True)
-class Hello(Operation):
+class Hello(Operation, frozen=True):
     """The first frame of a connection. Reply: the same keys without ``op``."""
 
     op: ClassVar[str] = "hello"
@@ -90,8 +87,7 @@ class Hello(Operation):
             check_text("feature", word, LABEL_BYTES_MAX)
 
 
-@dataclass(frozen=True, slots=True)
-class GetManifest(Operation):
+class GetManifest(Operation, frozen=True):
     """Requests the manifest of a content. The reply is ``{"bytes": n}`` and then the encoded
     manifest, or ``not_found`` if the peer does not have it.
 
@@ -131,8 +127,7 @@ def proof(secret: bytes, content: bytes, key: str) -> bytes:
     return hashlib.sha256(secret + content + key.encode()).digest()[:PROOF_BYTES]
 
 
-@dataclass(frozen=True, slots=True)
-class Have(Operation):
+class Have(Operation, frozen=True):
     """Asks which pieces the peer has. Reply: ``{"complete": true, "start": piece}``, or
     ``{"complete": false, "bytes": n}`` followed by a bitmap of n bytes, highest bit first. (The
     bitmap of a million pieces does not fit into a frame.) With ``runs``, the reply may have
@@ -166,8 +161,7 @@ class Have(Operation):
             Address.parse(self.address)
 
 
-@dataclass(frozen=True, slots=True)
-class GetPieces(Operation):
+class GetPieces(Operation, frozen=True):
     """Requests consecutive pieces. Reply: ``{"bytes": n}``, then the pieces without separators.
 
     ``not_found`` if one of them is missing, ``damaged`` if the file has changed.
@@ -191,8 +185,7 @@ class GetPieces(Operation):
         check_bool("queue", self.queue)
 
 
-@dataclass(frozen=True, slots=True)
-class GetOutline(Operation):
+class GetOutline(Operation, frozen=True):
     """Requests the outlines of consecutive pieces (:mod:`peer.transfer.delta.outline`). Reply:
     ``{"bytes": n}``, then the outlines without separators. It neither waits for a turn nor ends
     one."""
@@ -208,8 +201,7 @@ class GetOutline(Operation):
         check_int("count", self.count, 1, RUN_PIECES_MAX)
 
 
-@dataclass(frozen=True, slots=True)
-class GetDelta(GetPieces):
+class GetDelta(GetPieces, frozen=True):
     """Requests only ``parts`` of each piece (:mod:`peer.transfer.delta.parts`); otherwise as
     :class:`GetPieces`. Reply: ``{"bytes": n, "sizes": [...]}``, then a payload for each piece: its
     parts, or a shorter patch against the content ``base``. With ``xor`` that may be an XOR patch
@@ -232,15 +224,13 @@ class GetDelta(GetPieces):
             raise BadRequest(f"over {PARTS_MAX} parts in one request")
 
 
-@dataclass(frozen=True, slots=True)
-class Pass(Operation):
+class Pass(Operation, frozen=True):
     """Gives up a turn to be sent pieces, because there is nothing to request. It has no reply."""
 
     op: ClassVar[str] = "pass"
 
 
-@dataclass(frozen=True, slots=True)
-class Release(Operation):
+class Release(Operation, frozen=True):
     """Ends the sender's present use of the connection, which stays open for another content.
 
     It has no reply. The other side stops its announcements, frees the slot and the turn, and
@@ -250,8 +240,7 @@ class Release(Operation):
     op: ClassVar[str] = "release"
 
 
-@dataclass(frozen=True, slots=True)
-class Cancel(Operation):
+class Cancel(Operation, frozen=True):
     """Cancels requests of this connection.
 
     It has no reply of its own. Each of ``requests`` that was not started gets an empty reply in its
@@ -270,16 +259,17 @@ class Cancel(Operation):
             check_int("id", number, 1, INTEGER_MAX)
 
 
-@dataclass(frozen=True, slots=True)
-class ShowTicket(Operation):
+class ShowTicket(Operation, frozen=True):
     """Shows the sender's ticket for ``content`` (:mod:`tracker_raft.identity.tickets`).
 
     It has no reply. Without a valid one, later requests for the content get ``not_found``.
     """
 
+    secret_fields = ("ticket",)
+
     op: ClassVar[str] = "ticket"
     content: bytes
-    ticket: bytes = field(repr=False)
+    ticket: bytes
 
     def __post_init__(self) -> None:
         check_content("content", self.content)
@@ -287,8 +277,7 @@ class ShowTicket(Operation):
             raise BadRequest(f"ticket is {type(self.ticket).__name__}, expected bytes")
 
 
-@dataclass(frozen=True, slots=True)
-class Invited(Operation):
+class Invited(Operation, frozen=True):
     """The sender was invited by the receiver, which could not connect to it, and presents
     ``token``.
 
@@ -296,8 +285,10 @@ class Invited(Operation):
     had opened the connection. ``not_found`` means that no invitation has this token.
     """
 
+    secret_fields = ("token",)
+
     op: ClassVar[str] = "invited"
-    token: bytes = field(repr=False)
+    token: bytes
 
     def __post_init__(self) -> None:
         check_token(self.token)

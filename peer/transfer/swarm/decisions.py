@@ -3,8 +3,9 @@ values."""
 
 from __future__ import annotations
 
+from msgspec import Struct
+
 from peer.content.pieces import Run
-from tracker_raft.support.structs import dataclass
 
 LOOK_AGAIN_S = 0.1
 """The pause before an idle connection asks again what to do, if time alone may change the
@@ -14,42 +15,36 @@ LOOK_AGAIN_PIECES = 0.5
 longer than :data:`LOOK_AGAIN_S`."""
 
 
-@dataclass(frozen=True, slots=True)
-class RequestManifest:
+class RequestManifest(Struct, frozen=True):
     """The decision to request the manifest now. The caller then calls :meth:`Swarm.described` or
     :meth:`Swarm.manifest_ended`."""
 
 
-@dataclass(frozen=True, slots=True)
-class RequestRun:
+class RequestRun(Struct, frozen=True):
     """The decision to request a run of pieces now. The caller reports what arrives and how it
     ended."""
 
     run: Run
 
 
-@dataclass(frozen=True, slots=True)
-class Wait:
+class Wait(Struct, frozen=True):
     """The decision to request nothing now. The caller asks again after the next event or
     ``again_s``."""
 
     again_s: float = LOOK_AGAIN_S
 
 
-@dataclass(frozen=True, slots=True)
-class Disconnect:
+class Disconnect(Struct, frozen=True):
     """The decision to close the connections to a peer, which may be tried again later."""
 
 
-@dataclass(frozen=True, slots=True)
-class GiveUp:
+class GiveUp(Struct, frozen=True):
     """The decision to close all connections to a peer for the rest of the download."""
 
     reason: str
 
 
-@dataclass(frozen=True, slots=True)
-class Done:
+class Done(Struct, frozen=True):
     """The decision to stop, because every wanted piece is verified."""
 
 

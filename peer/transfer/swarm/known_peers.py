@@ -24,7 +24,8 @@ from __future__ import annotations
 
 import random
 from collections.abc import Collection, Iterator
-from dataclasses import field
+
+from msgspec import Struct, field
 
 from peer.limits import DEFAULT_TUNING, Tuning
 from peer.transfer.swarm import reach
@@ -32,7 +33,6 @@ from peer.transfer.swarm.peer_selection import Candidate
 from peer.transfer.swarm.reach import FRUITLESS_MAX
 from tracker_raft.protocol.records import PeerRecord
 from tracker_raft.support.backoff import backoff_s
-from tracker_raft.support.structs import dataclass
 
 __all__ = ("EXCHANGED_PEERS_MAX", "FRUITLESS_MAX", "KNOWN_PEERS_MAX", "KnownPeer", "KnownPeers")
 
@@ -48,8 +48,7 @@ EXCHANGED_PEERS_MAX = 256
 cannot."""
 
 
-@dataclass(slots=True)
-class KnownPeer[Connection]:
+class KnownPeer[Connection](Struct):
     """A peer that a download knows of, with its connections and its history of failures."""
 
     record: PeerRecord

@@ -27,12 +27,12 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Hashable, Iterable
-from dataclasses import field
 from enum import Enum, auto
+
+from msgspec import Struct, field
 
 from peer.transfer.swarm.budget import Budget
 from peer.transfer.swarm.widening import PEER_CONNECTIONS_MAX
-from tracker_raft.support.structs import dataclass
 
 CONNECTIONS_MAX = 64
 IDLE_MAX = 32
@@ -49,8 +49,7 @@ class LoanState(Enum):
     ENDED = auto()
 
 
-@dataclass(slots=True, eq=False)
-class Loan[Connection]:
+class Loan[Connection](Struct, eq=False):
     """The wish of the download ``borrower`` for one connection to ``target``."""
 
     borrower: Hashable
@@ -85,8 +84,7 @@ class Loan[Connection]:
         return now_s - dial.since_s >= budget.patience_s(now_s, is_accepted=dial.is_accepted)
 
 
-@dataclass(slots=True)
-class Orders[Connection]:
+class Orders[Connection](Struct):
     """What the pool must do after :meth:`Lender.decide`."""
 
     wake: list[Loan[Connection]] = field(default_factory=list)

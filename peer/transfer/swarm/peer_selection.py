@@ -17,7 +17,7 @@ import random
 from collections.abc import Callable, Sequence
 from typing import Protocol
 
-from tracker_raft.support.structs import dataclass
+from msgspec import Struct
 
 FADE = 0.8
 """The weight that a rate measurement keeps after one round. Rounds are ``rechoose_s`` apart, and
@@ -28,8 +28,7 @@ FORGOTTEN = 0.01
 """The weight of a peer's faded measurements below which it counts as never tried."""
 
 
-@dataclass(frozen=True, slots=True)
-class Candidate:
+class Candidate(Struct, frozen=True):
     """A peer that is connected, or may be connected now."""
 
     peer: str

@@ -30,11 +30,12 @@ from __future__ import annotations
 import random
 from collections.abc import Iterable, Sequence
 
+from msgspec import Struct
+
 from peer.content.pieces import PieceMap, Run
 from peer.content.ranges import Ranges, first_common
 from peer.limits import DEFAULT_TUNING, RUN_BYTES_MAX, RUN_PIECES_MAX
 from peer.transfer.swarm.availability import Availability
-from tracker_raft.support.structs import dataclass
 
 BLOCKS_MIN = 64
 """The fewest blocks into which a content's pieces are grouped. With fewer pieces, each is a
@@ -44,8 +45,7 @@ BLOCKS_MANY = 512
 """A content with more blocks than this gets larger ones."""
 
 
-@dataclass(frozen=True, slots=True)
-class Priorities:
+class Priorities(Struct, frozen=True):
     """The priorities that come before "rarest first" when pieces are picked."""
 
     preferred: Sequence[Ranges] = ()
@@ -57,8 +57,7 @@ class Priorities:
 NO_PRIORITIES = Priorities()
 
 
-@dataclass(frozen=True, slots=True)
-class PickerPeer:
+class PickerPeer(Struct, frozen=True):
     """The facts that the picker needs about the peer that it requests from."""
 
     has: Ranges | None = None

@@ -16,10 +16,11 @@ import ipaddress
 from collections import OrderedDict
 from functools import lru_cache
 
+from msgspec import Struct
+
 from peer.limits import DEFAULT_TUNING, Tuning
 from tracker_raft.support.backoff import backoff_s
 from tracker_raft.support.bounded import put_newest
-from tracker_raft.support.structs import dataclass
 
 FRUITLESS_MAX = 5
 """The number of connections in a row without a piece after which an address or a peer is given
@@ -57,8 +58,7 @@ def not_to_be_dialled(host: str, *, named_locally: bool) -> str:
     return ""
 
 
-@dataclass(slots=True)
-class _Place:
+class _Place(Struct):
     """The history of the connections to one address."""
 
     peer: str = ""

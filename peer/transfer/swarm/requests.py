@@ -7,16 +7,14 @@ one.
 
 from __future__ import annotations
 
-from dataclasses import field
+from msgspec import Struct, field
 
 from peer.content.pieces import PieceMap, Run
 from peer.content.ranges import Ranges
 from peer.transfer.swarm.rates import Rate
-from tracker_raft.support.structs import dataclass
 
 
-@dataclass(slots=True, eq=False)
-class OutstandingRequest:
+class OutstandingRequest(Struct, eq=False):
     """A request that has no complete reply yet. ``run`` is the pieces that it asked for."""
 
     run: Run
@@ -31,8 +29,7 @@ class OutstandingRequest:
     """Whether the request was sent in answer to the peer's notice that it can send."""
 
 
-@dataclass(slots=True, eq=False)
-class PeerState:
+class PeerState(Struct, eq=False):
     """The state of one connected peer."""
 
     has: Ranges | None

@@ -17,15 +17,15 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from msgspec import Struct
+
 from peer.content.pieces import PieceMap, Run
 from peer.content.ranges import Ranges, first_common
 from peer.limits import Tuning
 from peer.transfer.swarm.requests import OutstandingRequest, PeerState, missing_pieces
-from tracker_raft.support.structs import dataclass
 
 
-@dataclass(frozen=True, slots=True)
-class StealContext:
+class StealContext(Struct, frozen=True):
     """The state from which to decide whether the idle peer ``me`` takes over or duplicates late
     requests."""
 

@@ -10,8 +10,9 @@ from __future__ import annotations
 
 from collections import OrderedDict
 
+from msgspec import Struct
+
 from tracker_raft.support.bounded import put_newest
-from tracker_raft.support.structs import dataclass
 
 BREACHES_MAX = 8
 WINDOW_S = 60.0
@@ -19,8 +20,7 @@ BAN_S = 60.0
 SOURCES_MAX = 1024
 
 
-@dataclass(slots=True)
-class _Source:
+class _Source(Struct):
     count: int
     since_s: float
     until_s: float = 0.0

@@ -17,8 +17,9 @@ from collections.abc import Hashable
 from itertools import takewhile
 from typing import NamedTuple
 
+from msgspec import Struct
+
 from peer.limits import DEFAULT_TUNING, Tuning
-from tracker_raft.support.structs import dataclass
 
 RETRY_S_MIN = 0.05
 WAITING_S = 2.0
@@ -30,8 +31,7 @@ class _Refused(NamedTuple):
     owner: str
 
 
-@dataclass(slots=True)
-class _Slot:
+class _Slot(Struct):
     since_s: float
     used_s: float
     owner: str

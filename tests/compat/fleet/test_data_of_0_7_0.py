@@ -4,7 +4,7 @@ The release itself writes the data. All are real processes.
 """
 
 import json
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 
 import pytest

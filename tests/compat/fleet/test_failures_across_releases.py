@@ -2,7 +2,7 @@
 processes."""
 
 import json
-from dataclasses import replace
+from copy import replace
 
 import pytest
 from releases import ROOT, Release

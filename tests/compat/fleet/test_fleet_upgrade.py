@@ -6,7 +6,7 @@ The release itself writes the data. All are real processes.
 import json
 import random
 from contextlib import ExitStack, contextmanager
-from dataclasses import replace
+from copy import replace
 
 import pytest
 from releases import ROOT, Release

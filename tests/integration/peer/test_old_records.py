@@ -1,7 +1,7 @@
 """A record never stands for other files that have its number, as after a restore."""
 
 import asyncio
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import dataclasses
 from collections.abc import Callable
 from contextlib import contextmanager, suppress
+from copy import replace
 from itertools import count
 from typing import NamedTuple
 
@@ -113,12 +113,12 @@ def forgets_the_rest(real, lease):
 
 def any_revision_fits(real, table, said, now_ms):
     revision = table.holders.require(said.peer).revision
-    return real(table, dataclasses.replace(said, revision=revision), now_ms)
+    return real(table, replace(said, revision=revision), now_ms)
 
 
 def reports_no_failure(real, reconciler, assigned, decided):
     reports = [one for one in decided.reports if one.state != "failed"]
-    return real(reconciler, assigned, dataclasses.replace(decided, reports=reports))
+    return real(reconciler, assigned, replace(decided, reports=reports))
 
 
 def tries_ten_hosts(real, choice, demand, *more):
@@ -156,7 +156,7 @@ def any_other_run_is_a_clone(real, heartbeat, run):
 
 
 def forgets_damage(real, *arguments):
-    return dataclasses.replace(real(*arguments), damaged=False)
+    return replace(real(*arguments), damaged=False)
 
 
 def only_lacking_hosts_fail(real, choice, demand, peer):

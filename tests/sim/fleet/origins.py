@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import math
 from contextlib import ExitStack, closing
-from dataclasses import replace
+from copy import replace
 from types import SimpleNamespace
 from unittest.mock import patch
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import threading
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 
 import pytest

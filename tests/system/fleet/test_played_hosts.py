@@ -12,7 +12,7 @@ import sys
 import time
 from collections import Counter
 from contextlib import ExitStack, contextmanager
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 
 import pytest

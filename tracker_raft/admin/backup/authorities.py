@@ -22,6 +22,8 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, Final
 
+from msgspec import Struct
+
 from tracker_raft.cluster.state import Layout, NodePlace
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest, Conflict, Damaged, LocalError, NotFound, Unsupported
@@ -35,7 +37,6 @@ from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.protocol.backup_format import MAGIC, BackupHead
 from tracker_raft.protocol.signatures import Signature
 from tracker_raft.support.arguments import checked
-from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system.durable import sync_directory
 from tracker_raft.support.system.own_files import write_whole
 
@@ -46,8 +47,7 @@ SAVE: Final = "'p2p-cluster save-authorities'"
 WITHOUT: Final = "or restore without --authorities, after which every host joins again"
 
 
-@dataclass(frozen=True, slots=True, repr=False)
-class SavedAuthorities:
+class SavedAuthorities(Struct, frozen=True):
     """A cluster's certificate authorities with their private keys, as ``save-authorities`` writes
     them for a restore."""
 

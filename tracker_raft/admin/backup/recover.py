@@ -18,7 +18,7 @@ import shutil
 import time
 from collections.abc import Sequence
 from contextlib import ExitStack, suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -40,7 +40,6 @@ from tracker_raft.raft.startup.bootstrap import LastState, bootstrap, last_state
 from tracker_raft.raft.startup.data_directory import LOCK_NAME, REMOVED_NAME, owned
 from tracker_raft.support.arguments import checked
 from tracker_raft.support.as_json import AsJson
-from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system.durable import sync_directory
 
 KEPT_PREFIX = "before-recovery-"

@@ -18,7 +18,7 @@ import os
 import shutil
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -49,7 +49,6 @@ from tracker_raft.raft.startup.bootstrap import bootstrap, next_era
 from tracker_raft.raft.startup.data_directory import contents
 from tracker_raft.support.arguments import checked
 from tracker_raft.support.as_json import AsJson
-from tracker_raft.support.structs import dataclass
 
 CHUNK_BYTES = 1024 * 1024
 NODES_DEFAULT = 3

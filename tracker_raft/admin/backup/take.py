@@ -20,6 +20,7 @@ import os
 import stat
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, BinaryIO
@@ -45,7 +46,6 @@ from tracker_raft.protocol.trackers import SnapshotPart, Status, TakeSnapshot
 from tracker_raft.support.arguments import Duration, checked, in_seconds
 from tracker_raft.support.as_json import AsJson
 from tracker_raft.support.checks import INTEGER_MAX
-from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system import locks
 from tracker_raft.support.system.durable import sync_directory
 from tracker_raft.support.system.rights import give_rights, rights_at

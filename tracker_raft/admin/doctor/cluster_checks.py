@@ -6,6 +6,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime
 from typing import Final
 
+from msgspec import Struct
+
 from tracker_raft.admin.doctor.diagnosis import Diagnosis, ok, problem, warning
 from tracker_raft.admin.doctor.raft_addresses import check_recorded, moved_apart, moves_between
 from tracker_raft.cluster.status import (
@@ -24,7 +26,6 @@ from tracker_raft.identity.validity import SKEW_MAX_S, difference
 from tracker_raft.support.net import blocking_tls
 from tracker_raft.support.net.dialling import is_number
 from tracker_raft.support.output.units import duration
-from tracker_raft.support.structs import dataclass
 from tracker_raft.versions import NEWEST, SOFTWARE
 
 CLOCK_S: Final = 5.0
@@ -41,8 +42,7 @@ it when 10 of 30 days are left."""
 AUTHORITY_LEFT_S: Final = 366 * DAY_S
 
 
-@dataclass(frozen=True, slots=True)
-class ClusterFacts:
+class ClusterFacts(Struct, frozen=True):
     reports: tuple[NodeReport, ...]
     """The status of each known member of the cluster."""
     silent: Mapping[str, str]

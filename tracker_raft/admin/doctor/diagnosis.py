@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
+
 from tracker_raft.support.output.severity import Severity
-from tracker_raft.support.structs import dataclass
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,10 +7,11 @@ from __future__ import annotations
 
 from typing import Final
 
+from msgspec import Struct
+
 from tracker_raft.admin.doctor.diagnosis import Diagnosis, ok, problem, warning
 from tracker_raft.config import WireLimits
 from tracker_raft.support.output.units import size
-from tracker_raft.support.structs import dataclass
 
 OPEN_FILES: Final = 16_384
 OPEN_FILES_MIN: Final = 256
@@ -35,8 +36,7 @@ TEMPORARY: Final = {
 }
 
 
-@dataclass(frozen=True, slots=True)
-class HostFacts:
+class HostFacts(Struct, frozen=True):
     directory: str
     """The tracker's data directory, which may not exist yet."""
     open_files: int

@@ -5,16 +5,17 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Sequence
+from dataclasses import dataclass
 from typing import Final
 
+from msgspec import Struct
+
 from tracker_raft.support.output.elections import because
-from tracker_raft.support.structs import dataclass
 
 KEPT: Final = 50
 
 
-@dataclass(frozen=True, slots=True)
-class ClusterView:
+class ClusterView(Struct, frozen=True):
     """The leader, members and links as this tracker sees them at one moment. Comparing two views
     shows what has happened."""
 

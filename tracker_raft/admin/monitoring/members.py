@@ -10,15 +10,16 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Mapping
-from dataclasses import fields
+from dataclasses import dataclass, fields
 from operator import attrgetter
 from typing import Final
+
+from msgspec import Struct
 
 from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.fields import brief, check_bool, check_int
 from tracker_raft.protocol.wire import Message
 from tracker_raft.support.checks import INTEGER_MAX, check_text
-from tracker_raft.support.structs import dataclass
 
 TEXT_BYTES_MAX: Final = 300
 HTTP_ADDRESS: Final = re.compile(r"((\[[\w:.%-]+\]|[\w.-]+):\d{1,5})?", re.ASCII)
@@ -77,8 +78,7 @@ _KINDS: Final = {field.name: field.type for field in fields(MemberReport)}
 _values_of: Final = attrgetter(*_KINDS)
 
 
-@dataclass(slots=True)
-class _LastPing:
+class _LastPing(Struct):
     """The last ping of one tracker."""
 
     report: MemberReport | None = None

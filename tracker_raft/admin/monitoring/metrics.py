@@ -9,6 +9,8 @@ from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime
 from typing import Any, Final
 
+from msgspec import Struct
+
 from tracker_raft.admin.monitoring.members import MemberReport, MemberReports
 from tracker_raft.admin.monitoring.source import TrackerParts
 from tracker_raft.admin.monitoring.unseeded import UnseededNames
@@ -17,12 +19,10 @@ from tracker_raft.raft.status import ReplicaStatus
 from tracker_raft.support.histogram import Histogram
 from tracker_raft.support.http.metrics import Metric, Reading
 from tracker_raft.support.net.budgets import BudgetUse
-from tracker_raft.support.structs import dataclass
 from tracker_raft.versions import SOFTWARE
 
 
-@dataclass(frozen=True, slots=True)
-class TrackerReadings:
+class TrackerReadings(Struct, frozen=True):
     """The state of one tracker, read once for all metrics."""
 
     source: TrackerParts

@@ -13,8 +13,9 @@ import ssl
 from collections import Counter
 from typing import Final
 
+from msgspec import Struct
+
 from tracker_raft.identity.principal import Principal
-from tracker_raft.support.structs import dataclass
 
 TOP: Final = "link"
 """The first path segment of secret links to the live page. ``/link`` makes a link, and
@@ -25,8 +26,7 @@ LINKS_MAX: Final = 256
 one, so nobody displaces another's."""
 
 
-@dataclass(slots=True)
-class Caller:
+class Caller(Struct):
     """The sender of an HTTP request, as its certificate identifies it."""
 
     principal: Principal | None

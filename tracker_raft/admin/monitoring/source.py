@@ -5,9 +5,11 @@ from __future__ import annotations
 
 import shutil
 from collections.abc import Callable
-from dataclasses import field
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
+
+from msgspec import Struct
 
 from tracker_raft.admin.monitoring.events import ClusterEvents, ClusterView
 from tracker_raft.admin.monitoring.health import missing_links
@@ -19,13 +21,11 @@ from tracker_raft.raft.transport.links import TcpLinks
 from tracker_raft.server.own_identity import OwnIdentity
 from tracker_raft.server.server import Server
 from tracker_raft.support.histogram import Histogram
-from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system import real_time as time
 from tracker_raft.versions import SOFTWARE
 
 
-@dataclass(frozen=True, slots=True)
-class DiskFacts:
+class DiskFacts(Struct, frozen=True):
     """The free space of a data directory, and the time of its newest snapshot."""
 
     free_bytes: int = 0

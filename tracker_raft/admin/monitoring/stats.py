@@ -9,8 +9,10 @@ import json
 import math
 import time
 from collections.abc import Sequence
-from dataclasses import asdict, field
+from dataclasses import asdict
 from typing import Any, Final
+
+from msgspec import Struct, field
 
 from tracker_raft.admin.monitoring import warnings
 from tracker_raft.admin.monitoring.actions import described
@@ -25,7 +27,6 @@ from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.raft.status import ReplicaStatus
 from tracker_raft.support.histogram import Histogram
 from tracker_raft.support.output.elections import because
-from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system.tasks import Slices
 from tracker_raft.versions import SOFTWARE
 
@@ -40,8 +41,7 @@ WATCHED_S: Final = 300.0
 for names without a seeder."""
 
 
-@dataclass(slots=True)
-class Measured:
+class Measured(Struct):
     """The data that a tracker's monitoring collects itself: the others' reports, delays and
     scans."""
 

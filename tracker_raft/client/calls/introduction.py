@@ -14,6 +14,8 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import Any
 
+from msgspec import Struct
+
 from tracker_raft.client.calls.leadership import find_leader
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Deadline
@@ -35,7 +37,6 @@ from tracker_raft.protocol.trackers import Status
 from tracker_raft.support.arguments import (
     Duration,
 )
-from tracker_raft.support.structs import dataclass
 
 INTRODUCTION_S = 60.0
 STATUS_S = 5.0
@@ -50,8 +51,7 @@ PAUSE_S = 0.2
 Progress = Callable[[str], object]
 
 
-@dataclass(frozen=True, slots=True)
-class _Tracker:
+class _Tracker(Struct, frozen=True):
     """A member of the cluster and its status. ``said`` is None if it does not answer."""
 
     node: str

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import Any
 
 from tracker_raft.client.calls.access import all_keys
@@ -46,7 +46,6 @@ from tracker_raft.support.arguments import (
 )
 from tracker_raft.support.as_json import AsJson
 from tracker_raft.support.checks import INTEGER_MAX
-from tracker_raft.support.structs import dataclass
 
 ATTEMPT_S = 2.0
 """How long the leader may take to answer one request for a membership change."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import dataclasses
+import copy
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, cast
@@ -217,7 +217,7 @@ def with_other_mark(
     if not operation.replace and newest.publisher not in ("", user):
         return None
     meta = meta_text({**given_meta(newest.meta), **meta_of_text(operation.meta)})
-    return dataclasses.replace(
+    return copy.replace(
         operation, meta=meta, replace=True, clear_meta=True, expected_newest=newest.version
     )
 
@@ -241,10 +241,10 @@ def publish_if(
     if tag is None or published.created:
         return published
     tagged = client.tag(published.file, tag, expected=expected, deadline_s=deadline.rest())
-    return dataclasses.replace(published, file=tagged.file)
+    return copy.replace(published, file=tagged.file)
 
 
 def publish_after(client: PublishingCalls, operation: Publish, newest: int) -> Published:
     """Run ``operation`` only while ``newest`` is the name's newest version, or else raise
     :class:`Conflict`. It needs cluster version 7. 0 sets no condition."""
-    return client._publish(dataclasses.replace(operation, expected_newest=newest), None)
+    return client._publish(copy.replace(operation, expected_newest=newest), None)

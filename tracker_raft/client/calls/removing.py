@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from contextlib import nullcontext
-from dataclasses import replace
+from copy import replace
 from typing import TYPE_CHECKING
 
 from tracker_raft.client.calls.conditions import conditionally, target_of

@@ -10,7 +10,7 @@ from __future__ import annotations
 import random
 from collections import Counter
 from collections.abc import Sequence
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import Any
 
 from tracker_raft.client.transport.deadline import Deadline
@@ -32,7 +32,6 @@ from tracker_raft.protocol.envelope import request_id
 from tracker_raft.protocol.operation import Level, Operation
 from tracker_raft.protocol.plain_words import in_words
 from tracker_raft.support.as_json import AsJson
-from tracker_raft.support.structs import dataclass
 
 ANSWER_MARGIN_S = 0.1
 """The tracker's deadline is this much before the client's, or 1/4 of the time left if that is

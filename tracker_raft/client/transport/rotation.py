@@ -26,8 +26,9 @@ import random as random_module
 import threading
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import field
 from typing import Any
+
+from msgspec import Struct, field
 
 from tracker_raft.client.transport.breaker import Breaker
 from tracker_raft.config import Address, ClientConfig
@@ -35,13 +36,11 @@ from tracker_raft.errors import BadRequest
 from tracker_raft.protocol import wire
 from tracker_raft.support.backoff import backoff_s
 from tracker_raft.support.net.dialling import is_number
-from tracker_raft.support.structs import dataclass
 
 ENDPOINTS_MAX = 16
 
 
-@dataclass(slots=True, eq=False)
-class _Endpoint:
+class _Endpoint(Struct, eq=False):
     address: Address
     given: bool
     breaker: Breaker
@@ -51,8 +50,7 @@ class _Endpoint:
     """The end of the pause that the tracker requested."""
 
 
-@dataclass(frozen=True, slots=True)
-class Choice:
+class Choice(Struct, frozen=True):
     """The tracker that was chosen for an attempt. ``probe`` says that the attempt tests an open
     circuit breaker."""
 

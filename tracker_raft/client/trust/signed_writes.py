@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from dataclasses import replace
+from copy import replace
 from typing import Any, Final, NamedTuple
 
 from tracker_raft.client.decoding import Files, read_key, read_reply

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
+from copy import replace
 
 from tracker_raft.client.trust.signed_writes import SignedWrites
 from tracker_raft.fleet.protocol.staging import CommitStage, Stage

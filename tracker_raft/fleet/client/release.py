@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import field
+from dataclasses import dataclass, field
 from datetime import UTC, datetime
 
 from tracker_raft.client.decoding import sent_as
@@ -10,7 +10,6 @@ from tracker_raft.fleet.protocol.releases import ReleaseState
 from tracker_raft.protocol.fields import check_int
 from tracker_raft.protocol.records import PUBLISHED_MS_MAX
 from tracker_raft.support.as_json import AsJson
-from tracker_raft.support.structs import dataclass
 
 
 def _time_ms(value: object) -> int:

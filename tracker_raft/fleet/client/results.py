@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import field
+from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, Self
 
@@ -16,7 +16,6 @@ from tracker_raft.fleet.protocol.turns import SwitchState
 from tracker_raft.protocol.fields import check_content, check_peer
 from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.as_json import AsJson
-from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 

@@ -17,21 +17,21 @@ from dataclasses import replace
 from itertools import count
 from typing import Any, Final
 
+from msgspec import Struct
+
 from tracker_raft.client.decoding import decode, decode_key, read_reply
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.fleet.client.calls.placements import PAGE
 from tracker_raft.fleet.client.results import Rollout, RolloutHost
 from tracker_raft.fleet.client.verdict.tally import UNCOUNTED, Standing, standing_of
 from tracker_raft.fleet.protocol.placements import ReadRollout
-from tracker_raft.support.structs import dataclass
 
 FEW_HOSTS: Final = 200
 """A rollout of up to this many hosts is read whole each time."""
 ANY_PAGE: Final = 4
 
 
-@dataclass(slots=True)
-class _Page:
+class _Page(Struct):
     after: str
     hosts: list[RolloutHost]
     turn: int = 0

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import suppress
+from dataclasses import dataclass
 
 from tracker_raft.client.features import if_supported
 from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.errors import NotFound
 from tracker_raft.fleet.protocol.placements import has_files
-from tracker_raft.support.structs import dataclass
 
 
 @dataclass(frozen=True, slots=True)

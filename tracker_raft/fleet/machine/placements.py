@@ -15,7 +15,7 @@ Rules
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Iterator
-from dataclasses import replace
+from copy import replace
 from hashlib import blake2b
 from itertools import accumulate, islice
 from operator import itemgetter

@@ -20,7 +20,7 @@ Rules
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence, Sized
-from dataclasses import replace
+from copy import replace
 from itertools import repeat
 from typing import Any, Final, NamedTuple
 

@@ -10,10 +10,13 @@ from __future__ import annotations
 import time
 from collections import Counter, defaultdict
 from collections.abc import Callable, Generator
-from dataclasses import field
+from dataclasses import dataclass, field
 from itertools import groupby
 from operator import itemgetter
 from typing import Final, NamedTuple
+
+import msgspec
+from msgspec import Struct
 
 from tracker_raft.fleet.client.verdict import Status
 from tracker_raft.fleet.monitoring.rollout_row import SLICE, RolloutRow, Row, Troubled, fitting
@@ -22,7 +25,6 @@ from tracker_raft.machine.access.namespaces import View
 from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.protocol.namespaces import namespace_of
 from tracker_raft.support.output.severity import Severity
-from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system.tasks import Slices
 
 SLICES: Final = 50
@@ -79,20 +81,21 @@ class Seen(NamedTuple):
     """The agents to show. Those that are gone or fail come first."""
 
 
-@dataclass(slots=True)
-class _Pass:
+class _Pass(Struct):
     """The findings of one scan of all placements and agents. They are kept by name, so that closed
     namespaces can be left out."""
 
-    rows: list[Row] = field(default_factory=list)
+    rows: list[Row] = msgspec.field(default_factory=list)
     """All placed references, the most urgent first."""
-    incomplete_ms: dict[str, int] = field(default_factory=dict)
-    switches: dict[str, Counter[str]] = field(default_factory=dict)
+    incomplete_ms: dict[str, int] = msgspec.field(default_factory=dict)
+    switches: dict[str, Counter[str]] = msgspec.field(default_factory=dict)
     """The number of switches in each state, by placed reference."""
-    troubled: defaultdict[str, Troubled] = field(default_factory=lambda: defaultdict(Troubled))
+    troubled: defaultdict[str, Troubled] = msgspec.field(
+        default_factory=lambda: defaultdict(Troubled)
+    )
     """The agents that fail, are down or are skipped, by namespace."""
-    agents: list[Row] = field(default_factory=list)
-    states: Counter[str] = field(default_factory=Counter)
+    agents: list[Row] = msgspec.field(default_factory=list)
+    states: Counter[str] = msgspec.field(default_factory=Counter)
     """The numbers of all agents that are ``live``, are ``gone`` or have ``left``."""
 
     def seen_by(self, sees: View | None) -> Seen:

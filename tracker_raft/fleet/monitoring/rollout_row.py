@@ -9,9 +9,10 @@ from __future__ import annotations
 import json
 from collections import Counter
 from collections.abc import Callable, Generator, Sequence
-from dataclasses import field
 from itertools import accumulate
 from typing import Any, Final
+
+from msgspec import Struct, field
 
 from tracker_raft.client.decoding import decode
 from tracker_raft.fleet.client.results import Rollout, RolloutHost
@@ -25,7 +26,6 @@ from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.origins.protocol.placed_repos import repo_url
 from tracker_raft.protocol.fields import split_reference
 from tracker_raft.support.output.hints import quoted_command
-from tracker_raft.support.structs import dataclass
 
 SLICE: Final = 100
 """Hosts examined in one slice, which takes up to a millisecond."""
@@ -52,8 +52,7 @@ first."""
 Row = dict[str, Any]
 
 
-@dataclass(slots=True)
-class Troubled:
+class Troubled(Struct):
     """The agents that have trouble with the names of one namespace."""
 
     failing: set[str] = field(default_factory=set)

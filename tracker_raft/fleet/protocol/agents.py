@@ -7,7 +7,6 @@ labels. :func:`tracker_raft.support.values.labels_of` reads them as people type 
 
 from __future__ import annotations
 
-import dataclasses
 import re
 from enum import StrEnum
 from functools import lru_cache
@@ -139,7 +138,7 @@ def check_report(value: object) -> AgentReport:
 
 
 @write("report_agent", since=3, role=READER, names=None, phrase=None)
-class ReportAgent(Operation):
+class ReportAgent(Operation, frozen=True):
     """Report that an agent is alive, with the progress of its fetches. This opens or renews its
     lease.
 
@@ -160,7 +159,7 @@ class ReportAgent(Operation):
     lease_ms: int = 60_000
     reports: tuple[AgentReport, ...] = ()
     """One report for each content that the agent is fetching or cannot get."""
-    codes: Codes = dataclasses.field(default=(), kw_only=True)
+    codes: Codes = ()
     """The codes of the failures among the reports. They are ignored before cluster version 10."""
 
     def __post_init__(self) -> None:
@@ -180,7 +179,7 @@ class ReportAgent(Operation):
 
 
 @read("agents", role=READER)
-class ReadAgents(Operation):
+class ReadAgents(Operation, frozen=True):
     """List the agents in the order of their peer ids, including those that left within the last
     hour.
 

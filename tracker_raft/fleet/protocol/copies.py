@@ -76,7 +76,7 @@ def _check_purpose(room_for: object, last_resort: object) -> None:
 
 
 @write("register_agent", since=4, role=READER, names=None, phrase=None)
-class RegisterAgent(ReportAgent):
+class RegisterAgent(ReportAgent, frozen=True):
     """Register an agent that reports its copies. The agent begins each lease with this form of
     ``report_agent``.
 
@@ -94,7 +94,7 @@ class RegisterAgent(ReportAgent):
 
 
 @write("report_copies", since=4, role=READER, names=None, phrase=None)
-class ReportCopies(Operation):
+class ReportCopies(Operation, frozen=True):
     """Change the list of an agent's copies, if that is still at ``revision``.
 
     Reply: ``{"revision": int, "refused": [content...]}``; those are beyond a limit and do not
@@ -139,7 +139,7 @@ class ReportCopies(Operation):
 
 
 @write("report_failures", since=5, role=READER, names=None, phrase=None)
-class ReportFailures(Operation):
+class ReportFailures(Operation, frozen=True):
     """Replace the list of the contents that an agent cannot get: ``report_agent`` has room for few.
 
     Reply: ``{}``. The list ends with the lease or the ``run``. ``not_found`` unless the agent is
@@ -167,7 +167,7 @@ class ReportFailures(Operation):
 
 
 @write("release_copies", since=4, role=READER, names=None, phrase=None)
-class ReleaseCopies(Operation):
+class ReleaseCopies(Operation, frozen=True):
     """Ask whether an agent's store may evict these contents. Those that it may evict no longer
     count as copies.
 
@@ -194,7 +194,7 @@ class ReleaseCopies(Operation):
 
 
 @read("ranks", role=READER)
-class ReadRanks(Operation):
+class ReadRanks(Operation, frozen=True):
     """Read what it would cost if the sender's agent evicted these contents for ``room_for``.
 
     Reply: ``{"copies": [{"rank": int, "surplus": bool}...]}``, in the order of ``contents``.
@@ -213,7 +213,7 @@ class ReadRanks(Operation):
 
 
 @read("held_copies", role=READER)
-class ReadHeldCopies(Operation):
+class ReadHeldCopies(Operation, frozen=True):
     """The copies of the sender's agent, in the order of contents.
 
     Reply: ``{"revision": int, "run": int, "copies": [{"content", "needed": bool}...], "more":
@@ -233,7 +233,7 @@ class ReadHeldCopies(Operation):
 
 
 @read("reasons", role=READER)
-class ReadReasons(Operation):
+class ReadReasons(Operation, frozen=True):
     """Read why these contents stay on ``agent``, or without any, why its first copies do.
 
     Reply: ``{"copies": [{"content", "name", "reasons": [text...]}...]}``. ``name`` is ``NAME@vN``,
@@ -249,7 +249,7 @@ class ReadReasons(Operation):
 
 
 @read("inherited", role=READER)
-class ReadInherited(Operation):
+class ReadInherited(Operation, frozen=True):
     """Read which files of a content came from its base. Reply: ``{"inherited": text}``, as in
     :mod:`tracker_raft.fleet.protocol.inherited`."""
 
@@ -260,7 +260,7 @@ class ReadInherited(Operation):
 
 
 @read("needed_copies", role=OPERATOR)
-class ReadNeededCopies(Operation):
+class ReadNeededCopies(Operation, frozen=True):
     """List the copies that the cluster would lack without ``agent``.
 
     Reply: ``{"copies": [{"name", "planned": bool}...], "after": content}``. ``name`` is
@@ -278,7 +278,7 @@ class ReadNeededCopies(Operation):
 
 
 @write("keep", since=4, role=PUBLISHER, names="name", phrase="set the copies of {name}: {detail}")
-class KeepVersion(Operation):
+class KeepVersion(Operation, frozen=True):
     """Keep copies of the version that ``name`` refers to now, for as long as it exists.
 
     Reply: as for ``copies``. Replaces what was asked for this version before.
@@ -316,7 +316,7 @@ class KeepVersion(Operation):
 
 
 @read("copies", role=READER)
-class ReadCopies(Operation):
+class ReadCopies(Operation, frozen=True):
     """Read which agents hold the version that ``name`` refers to.
 
     Reply: ``{"file": FileRecord, "wanted": int, "held": int, "hosts": [...], "holders": [peer...],
@@ -333,7 +333,7 @@ class ReadCopies(Operation):
 
 
 @read("missing_copies", role=READER)
-class ReadMissingCopies(Operation):
+class ReadMissingCopies(Operation, frozen=True):
     """The kept versions with fewer copies than wanted, in the order of ``NAME@vN`` as text.
 
     Reply: ``{"versions": [{"name", "version", "wanted", "held"}...], "more": bool}``.
@@ -351,7 +351,7 @@ class ReadMissingCopies(Operation):
 
 
 @write("drain", since=4, role=OPERATOR, names=None, phrase="{detail}")
-class Drain(Operation):
+class Drain(Operation, frozen=True):
     """Stop choosing the agents of ``host`` for copies, and replace the copies that they hold.
 
     ``host``: the name of a host, or the peer id of one agent. Reply: ``{"agents": [peer...]}``, the

@@ -44,7 +44,7 @@ def check_tag_contents(field: str, pairs: object) -> None:
 
 
 @write("begin_job", since=9, role=PUBLISHER, names="name", phrase=None)
-class BeginJob(Operation):
+class BeginJob(Operation, frozen=True):
     """Remember what a job has seen, until ``end_stage`` says that it has finished.
 
     Reply: ``{"seen": [[tag, content]...], "paths": bytes, "committed": bool}``: what the first try
@@ -99,7 +99,7 @@ class Lineage(NamedTuple):
 
 
 @read("lineage", role=PUBLISHER)
-class ReadLineage(Operation):
+class ReadLineage(Operation, frozen=True):
     """Say how the references of a name stand to ``version``, on which a job wants to build.
 
     Reply: ``{"versions": [int...]}``: the versions whose tags are all behind it, the highest first.
@@ -116,7 +116,7 @@ class ReadLineage(Operation):
 
 
 @write("withdraw", since=10, role=PUBLISHER, names="name", phrase=None)
-class Withdraw(Operation):
+class Withdraw(Operation, frozen=True):
     """Announce that a job undoes its own release of ``version``, before it moves a reference. A
     push without a base does that too, with the goal of its undo as ``parent``.
 

@@ -69,7 +69,7 @@ def has_files(state: str, switch: str | None, percent: int) -> bool:
 
 
 @write("place", since=3, role=PUBLISHER, names="name", phrase="placed {name}: {detail}")
-class AddPlacement(Operation):
+class AddPlacement(Operation, frozen=True):
     """Make the matching agents have ``name``, now and after each new version.
 
     Reply: ``{"placement": {"name", "on", "copies", "ttl_ms"}, "hosts": int}``. ``hosts``: how many
@@ -142,7 +142,7 @@ class AddPlacement(Operation):
     names="name",
     phrase="ended the placement of {name} {detail}",
 )
-class EndPlacement(Operation):
+class EndPlacement(Operation, frozen=True):
     """End the placements of ``name``; with ``on`` only the one with this selector.
 
     Reply: ``{"placements": [...]}``, those that ended, as in the reply to ``place``. ``not_found``
@@ -167,7 +167,7 @@ class EndPlacement(Operation):
 
 
 @read("placements", role=READER)
-class ReadPlacements(Operation):
+class ReadPlacements(Operation, frozen=True):
     """The placements by name, then by selector.
 
     Reply: ``{"placements": [...], "more": bool}``, each as in the reply to ``place``, and with
@@ -188,7 +188,7 @@ class ReadPlacements(Operation):
 
 
 @read("rollout", role=READER)
-class ReadRollout(Operation):
+class ReadRollout(Operation, frozen=True):
     """How far the agents are that should have ``name``, in the order of their peer ids.
 
     Reply: ``{"file": FileRecord, "hosts": [{"peer", "host", "state", "percent", "rate_bytes_s",
@@ -218,7 +218,7 @@ class ReadRollout(Operation):
 
 
 @control("assignments", role=READER, phrase=None)
-class AwaitAssignments(Operation):
+class AwaitAssignments(Operation, frozen=True):
     """Wait up to ``wait_ms`` until the names assigned to the agent ``peer`` differ from those of
     ``revision``.
 

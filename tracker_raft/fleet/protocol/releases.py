@@ -45,7 +45,7 @@ class ReleaseState(StrEnum):
 
 
 @read("releases", role=READER)
-class ReadReleases(Operation):
+class ReadReleases(Operation, frozen=True):
     """Lists the placed references with their releases, by name.
 
     Reply: ``{"references": [{"name", "releases": [{"number", "version", "state", "time_ms", "by",
@@ -71,7 +71,7 @@ class ReadReleases(Operation):
 
 
 @read("proof", role=READER)
-class ReadProof(Operation):
+class ReadProof(Operation, frozen=True):
     """Say what the rollout of a reference has proved, for a follower that takes no turns.
 
     Reply: ``{"at_once": int, "servers": int, "last_good": FileRecord}``, without the keys that are

@@ -27,7 +27,7 @@ from tracker_raft.versions import ROLLOUTS_SINCE
 
 
 @write("report_switch", since=ROLLOUTS_SINCE, role=READER, names=None, phrase=None)
-class ReportSwitch(ReportTurn):
+class ReportSwitch(ReportTurn, frozen=True):
     """Report a step of a host's switch to a version, as ``turn`` does, and also which version the
     host runs.
 
@@ -68,7 +68,7 @@ class ReportSwitch(ReportTurn):
 
 
 @write("report_running", since=ROLLOUTS_SINCE, role=READER, names=None, phrase=None)
-class ReportRunning(Operation):
+class ReportRunning(Operation, frozen=True):
     """An agent corrects what the trackers have recorded of its host, outside of a turn.
 
     The fields, the reply and the refusals are those of ``report_switch``.
@@ -105,7 +105,7 @@ class ReportRunning(Operation):
     names="name",
     phrase="let the rollout of {name} go past {detail}",
 )
-class SkipHost(Operation):
+class SkipHost(Operation, frozen=True):
     """Let the rollouts of ``name`` go past a host until it runs the version that ``name`` names.
 
     Reply: ``{"skipped": int}``, the number of its agents that are skipped now; 0 if the host runs
@@ -138,7 +138,7 @@ class SkipHost(Operation):
     names="name",
     phrase="preheated {name}: {detail}",
 )
-class Preheat(AddPlacement):
+class Preheat(AddPlacement, frozen=True):
     """Place a name on hosts that only fetch it: they take no turn and run no switch command.
 
     The placement in the reply has ``"fetch_only": true``. It cannot have a limit.

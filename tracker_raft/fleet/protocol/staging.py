@@ -80,7 +80,7 @@ def _check_push(name: object, content: object, push: object) -> None:
 
 
 @read("check_push", role=PUBLISHER)
-class CheckPush(Operation):
+class CheckPush(Operation, frozen=True):
     """Check a push without beginning it: refuse what ``stage`` would refuse now. Without
     ``content``, the checks that depend on it are skipped.
 
@@ -124,7 +124,7 @@ class CheckPush(Operation):
 
 
 @write("stage", since=5, role=PUBLISHER, names="name", phrase="began to push {name} {detail}")
-class Stage(Operation):
+class Stage(Operation, frozen=True):
     """Reserve a version number, and have agents make copies for as long as the lease lasts.
 
     Reply: ``{"file": FileRecord, "retry": bool, "created": bool}``. ``created`` is false if the
@@ -209,7 +209,7 @@ class Stage(Operation):
 
 
 @write("renew_stage", since=5, role=PUBLISHER, names="name", phrase=None)
-class RenewStage(Operation):
+class RenewStage(Operation, frozen=True):
     """Extend the lease of a push.
 
     Reply: ``{"after_ms": int}``; the signatures of a commit must be later. ``not_found`` if the
@@ -227,7 +227,7 @@ class RenewStage(Operation):
 
 
 @write("commit_stage", since=5, role=PUBLISHER, names="name", phrase="pushed {name} {detail}")
-class CommitStage(Operation):
+class CommitStage(Operation, frozen=True):
     """Publish a staged version and move its tags: all of it, or nothing.
 
     Reply: ``{"committed": false}`` while copies are missing. Otherwise ``{"committed": true,
@@ -322,7 +322,7 @@ class CommitStage(Operation):
     names="name",
     phrase="cancelled the push of {name} {detail}",
 )
-class EndStage(Operation):
+class EndStage(Operation, frozen=True):
     """End the lease of a push.
 
     Reply: ``{"aborted": int, "committed": bool}``. ``aborted``: the version that is no longer

@@ -101,7 +101,7 @@ def soaks_too_early() -> Unsupported:
 
 
 @write("turn", since=TURNS_SINCE, role=READER, names=None, phrase=None)
-class ReportTurn(Operation):
+class ReportTurn(Operation, frozen=True):
     """An agent asks for its turn to switch ``name`` to a version, or reports how that ended.
 
     Reply: ``{"turn": {"paced", "state", "version", "content", "may_ask", "asks", "granted",
@@ -148,7 +148,7 @@ class ReportTurn(Operation):
     names="name",
     phrase="retried the rollout of {name}: {detail}",
 )
-class RetryRollout(Operation):
+class RetryRollout(Operation, frozen=True):
     """Clear the failed switches of ``name``, so that their hosts try again and a halt ends.
 
     Reply: ``{"cleared": int}``. ``not_found`` without a placement.
@@ -171,7 +171,7 @@ class RetryRollout(Operation):
 
 
 @read("switches", role=READER)
-class ReadSwitches(Operation):
+class ReadSwitches(Operation, frozen=True):
     """The placed references with hosts that are queued, switch or have failed, by name.
 
     Reply: ``{"rollouts": [{"name", "version", "at_once", "queued", "switching", "failed", "halted",

@@ -21,7 +21,7 @@ Rules
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import replace
+from copy import replace
 from typing import Final
 
 from tracker_raft.config import Address

@@ -10,17 +10,17 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any, Final, get_type_hints
 
+from msgspec import Struct
+
 from tracker_raft.protocol.access import Actor
 from tracker_raft.protocol.operation import Kind, Operation, Reply
 from tracker_raft.protocol.operation_list import DECLARED
-from tracker_raft.support.structs import dataclass
 
 if TYPE_CHECKING:
     from tracker_raft.machine.tables import Tables
 
 
-@dataclass(slots=True)
-class Call:
+class Call(Struct):
     """The context that a handler receives: who runs the operation, and when."""
 
     actor: Actor | None

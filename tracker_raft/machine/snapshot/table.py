@@ -5,16 +5,16 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
+from msgspec import Struct
+
 from tracker_raft.machine.snapshot.digest import Item
-from tracker_raft.support.structs import dataclass
 
 Row = tuple[Any, ...]
 Key = Any
 """The sort key of a row: text, bytes or a tuple of numbers, comparable within one table."""
 
 
-@dataclass(frozen=True, slots=True)
-class Table:
+class Table(Struct, frozen=True):
     """Describes how one table of the state is written to a snapshot, checked and loaded."""
 
     kind: str

@@ -7,13 +7,15 @@ them in slices (:meth:`Overview.sizes_after`), and asks for the rows that it wan
 from __future__ import annotations
 
 from collections.abc import Collection
+from dataclasses import dataclass
 from typing import Any, Final
+
+from msgspec import Struct
 
 from tracker_raft.machine.names.registry import Registry
 from tracker_raft.machine.swarm.swarm_table import Lease, SwarmSize, SwarmTable
 from tracker_raft.protocol.records import FileRecord
 from tracker_raft.protocol.swarm import Peers
-from tracker_raft.support.structs import dataclass
 
 PEERS_MAX: Final = 100
 """The most peers that are examined for one name, over all its versions. That takes about 0.3 ms."""
@@ -34,8 +36,7 @@ class VersionHolder:
     """Whether the peer has at least a part of the newest version."""
 
 
-@dataclass(frozen=True, slots=True)
-class NamedSwarm:
+class NamedSwarm(Struct, frozen=True):
     """The newest version of a name, and its peers."""
 
     name: str

@@ -24,11 +24,11 @@ from __future__ import annotations
 
 import heapq
 from collections.abc import Callable, Iterable, Iterator, Sized
-from dataclasses import field
 from itertools import islice
 from operator import itemgetter
 from typing import Any, Final, NamedTuple
 
+from msgspec import Struct, field
 from sortedcontainers import SortedDict, SortedList
 
 from tracker_raft.config import ADDRESS_CHARS_MAX, MachineLimits
@@ -41,7 +41,6 @@ from tracker_raft.machine.swarm.zones import Zones, rotated
 from tracker_raft.machine.wide_dict import WideDict
 from tracker_raft.protocol.fields import CONTENT_ID_BYTES, LABEL_BYTES_MAX, check_peer, check_text
 from tracker_raft.protocol.swarm import Complete, Join, Leave, Peers
-from tracker_raft.support.structs import dataclass
 from tracker_raft.versions import Features
 
 _COMPLETE: Final = b"\x00"
@@ -54,8 +53,7 @@ SEEDER_COST: Final = 16
 """A look at one complete peer of a swarm takes as long as at this many leases of a zone."""
 
 
-@dataclass(slots=True)
-class Lease:
+class Lease(Struct):
     """The lease of one peer. ``contents`` maps each content to whether it is complete."""
 
     peer: str

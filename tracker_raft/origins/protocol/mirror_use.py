@@ -16,7 +16,7 @@ REPORTED_S: Final = 180.0
 
 
 @control("report_mirror", role=READER, phrase=None)
-class ReportMirror(Operation):
+class ReportMirror(Operation, frozen=True):
     """Give one tracker the counts since the agent started. They are not replicated. Reply:
     ``{}``."""
 

@@ -14,7 +14,6 @@ and distribute the hashes of the pieces that were read (``docs/fleet/origins.md`
 from __future__ import annotations
 
 import re
-from dataclasses import field
 from typing import Final
 
 from tracker_raft.errors import BadRequest
@@ -101,15 +100,17 @@ def check_new_url(value: object) -> str:
 @write(
     "bind_origin", since=3, role=PUBLISHER, names="name", phrase="gave {name} the origin {detail}"
 )
-class BindOrigin(Operation):
+class BindOrigin(Operation, frozen=True):
     """Bind ``name`` to an origin. Nobody reads it before somebody fetches the name.
 
     Reply: ``{"created": bool}``, false if it was bound so already. ``conflict`` when the name is
     published, or bound to another origin.
     """
 
+    secret_fields = ("url",)
+
     name: str
-    url: str = field(repr=False)
+    url: str
     sha256: bytes = b""
     """The SHA-256 of the file at the origin, or empty if it is not known."""
     readers: int = READERS
@@ -141,7 +142,7 @@ class BindOrigin(Operation):
 @write(
     "unbind_origin", since=3, role=PUBLISHER, names="name", phrase="removed the origin of {name}"
 )
-class UnbindOrigin(Operation):
+class UnbindOrigin(Operation, frozen=True):
     """Forget the origin of a name. Reply: ``{}``; ``not_found`` when it has none."""
 
     name: str
@@ -154,7 +155,7 @@ class UnbindOrigin(Operation):
 
 
 @write("bind_hash", since=4, role=READER, names=None, phrase=None)
-class BindHash(Operation):
+class BindHash(Operation, frozen=True):
     """Let peers read a file together that they know by its hash, and can check themselves.
 
     The name and the draft follow from the fields
@@ -175,13 +176,13 @@ class BindHash(Operation):
 
 
 @write("bind_stream", since=8, role=READER, names=None, phrase=None)
-class BindStream(BindHash):
+class BindStream(BindHash, frozen=True):
     """Bind a file as :class:`BindHash` does, but let one peer read it in order, with one
     request."""
 
 
 @write("claim_part", since=3, role=READER, names=None, phrase=None)
-class ClaimPart(Operation):
+class ClaimPart(Operation, frozen=True):
     """Ask the trackers for a part of a name's origin that ``peer`` is to read.
 
     Reply: ``{"fence": int, "part": int, "done": int, "lease_ms": int, "bytes_s": int}``. ``done``:
@@ -207,7 +208,7 @@ class ClaimPart(Operation):
 
 
 @write("describe_origin", since=3, role=READER, names=None, phrase=None)
-class DescribeOrigin(Operation):
+class DescribeOrigin(Operation, frozen=True):
     """Record the draft manifest of an origin. The peer that claimed part 0 sends this after it has
     listed the files there. Reply: ``{}``."""
 
@@ -242,7 +243,7 @@ class DescribeOrigin(Operation):
 
 
 @write("report_part", since=3, role=READER, names=None, phrase=None)
-class ReportPart(Operation):
+class ReportPart(Operation, frozen=True):
     """Report pieces that were read, and renew the claim. The last piece of a part ends it.
 
     Reply: ``{"lease_ms": int, "bytes_s": int}``, as for ``claim_part``.
@@ -270,7 +271,7 @@ class ReportPart(Operation):
 
 
 @write("release_part", since=3, role=READER, names=None, phrase=None)
-class ReleasePart(Operation):
+class ReleasePart(Operation, frozen=True):
     """Give a part back before its lease ends. Reply: ``{}``."""
 
     name: str
@@ -292,7 +293,7 @@ class ReleasePart(Operation):
 
 
 @read("origin", role=READER)
-class ReadOrigin(Operation):
+class ReadOrigin(Operation, frozen=True):
     """The origin of a name, and the pieces that were read.
 
     Reply: ``{"origin": OriginRecord, "parts": [[part, hashes]...], "revision": int, "free":
@@ -311,7 +312,7 @@ class ReadOrigin(Operation):
 
 
 @read("origins", role=READER)
-class Origins(Operation):
+class Origins(Operation, frozen=True):
     """The names that are bound and not published, in byte order.
 
     Reply: ``{"origins": [OriginRecord...], "more": bool}``. The next page has ``after`` = the last
@@ -329,7 +330,7 @@ class Origins(Operation):
 
 
 @write("keep_listing", since=10, role=PUBLISHER, names="name", phrase=None)
-class KeepListing(Operation):
+class KeepListing(Operation, frozen=True):
     """Record how the origin of a published name last listed its files, so that any publisher can
     tell which have changed. Reply: ``{}``; ``not_found`` when the name is not published."""
 
@@ -345,7 +346,7 @@ class KeepListing(Operation):
 
 
 @read("listing", role=PUBLISHER)
-class ReadListing(Operation):
+class ReadListing(Operation, frozen=True):
     """What ``keep_listing`` has recorded. Reply: ``{"hashes": bytes}``, empty if nothing."""
 
     name: str

@@ -9,11 +9,10 @@ from __future__ import annotations
 import math
 from typing import Any
 
-from tracker_raft.support.structs import dataclass
+from msgspec import Struct
 
 
-@dataclass(frozen=True, slots=True, order=True)
-class LastLog:
+class LastLog(Struct, frozen=True, order=True):
     """The term and index of a log's last entry. Voters compare it, and the greater log is more up
     to date (Raft paper, 5.4.1)."""
 
@@ -21,8 +20,7 @@ class LastLog:
     index: int
 
 
-@dataclass(frozen=True, slots=True)
-class NodeState:
+class NodeState(Struct, frozen=True):
     """The facts about this node at one moment, from which the election policy decides."""
 
     now_s: float
@@ -51,8 +49,7 @@ class NodeState:
         return min(self.reply_s, self.timeout_s)
 
 
-@dataclass(frozen=True, slots=True)
-class PreVote:
+class PreVote(Struct, frozen=True):
     """A request that asks whether a node would vote for the sender in ``term``. ``round`` matches
     the answers to the request."""
 
@@ -64,8 +61,7 @@ class PreVote:
 # -- what a node keeps of them --------------------------------------------------------------------
 
 
-@dataclass(slots=True)
-class HeldRequest:
+class HeldRequest(Struct):
     """A vote or pre-vote request that waits until this node no longer believes that its leader is
     alive."""
 
@@ -76,8 +72,7 @@ class HeldRequest:
     message: dict[str, Any]
 
 
-@dataclass(slots=True)
-class Favourite:
+class Favourite(Struct):
     """The candidate that this node supports until ``until_s``, perhaps itself."""
 
     node: str
@@ -90,8 +85,7 @@ class Favourite:
         return node < self.node
 
 
-@dataclass(slots=True)
-class PreVoteRound:
+class PreVoteRound(Struct):
     """This node's own pre-vote, while it is under way."""
 
     term: int
@@ -102,15 +96,13 @@ class PreVoteRound:
 # -- what follows ----------------------------------------------------------------------------------
 
 
-@dataclass(frozen=True, slots=True)
-class AskPreVotes:
+class AskPreVotes(Struct, frozen=True):
     """An action that sends a pre-vote request to all voters."""
 
     request: PreVote
 
 
-@dataclass(frozen=True, slots=True)
-class AnswerPreVote:
+class AnswerPreVote(Struct, frozen=True):
     """An action that answers the pre-vote of ``node``."""
 
     node: str
@@ -118,24 +110,21 @@ class AnswerPreVote:
     granted: bool
 
 
-@dataclass(frozen=True, slots=True)
-class DeliverVote:
+class DeliverVote(Struct, frozen=True):
     """An action that gives the vote request of ``node`` to the engine now."""
 
     node: str
     message: dict[str, Any]
 
 
-@dataclass(frozen=True, slots=True)
-class Campaign:
+class Campaign(Struct, frozen=True):
     """An action that raises the term and requests votes. With ``forced``, voters answer even while
     they believe in a live leader."""
 
     forced: bool
 
 
-@dataclass(frozen=True, slots=True)
-class AdoptTerm:
+class AdoptTerm(Struct, frozen=True):
     """An action that makes this node a follower in another member's higher term."""
 
     term: int

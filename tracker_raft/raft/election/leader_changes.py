@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 from collections import Counter, deque
+from dataclasses import dataclass
 from enum import StrEnum
-
-from tracker_raft.support.structs import dataclass
 
 RECENT_S = 900.0
 FLAPPING = 4

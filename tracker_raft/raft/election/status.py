@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import Any
 
+from msgspec import Struct
+
 from tracker_raft.raft.election.leader_changes import Changes
-from tracker_raft.support.structs import dataclass
 
 
-@dataclass(frozen=True, slots=True)
-class Election:
+class Election(Struct, frozen=True):
     """An election that was won."""
 
     term: int
@@ -20,8 +20,7 @@ class Election:
     """When this node learned of the result, on the clock of the replica's loop."""
 
 
-@dataclass(frozen=True, slots=True)
-class ElectionStatus:
+class ElectionStatus(Struct, frozen=True):
     """What ``status`` reports about this node's time-outs, leader and log."""
 
     election_timeout_s: float

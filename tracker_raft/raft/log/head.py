@@ -36,10 +36,10 @@ import struct
 import zlib
 
 import msgpack
+from msgspec import Struct
 
 from tracker_raft.errors import Damaged, Unsupported
 from tracker_raft.raft.log.directory import Storage
-from tracker_raft.support.structs import dataclass
 
 FORMAT = 1
 NAME = "journal"
@@ -53,8 +53,7 @@ ADVICE = (
 _CRC = struct.Struct(">I")
 
 
-@dataclass(frozen=True, slots=True)
-class Head:
+class Head(Struct, frozen=True):
     """The contents of the head file, which names the newest segment of a journal."""
 
     storage_id: str

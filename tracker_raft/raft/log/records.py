@@ -34,8 +34,7 @@ from enum import IntEnum
 from typing import Any, NamedTuple
 
 import msgpack
-
-from tracker_raft.support.structs import dataclass
+from msgspec import Struct
 
 FORMAT = 1
 RECORD_BYTES_MAX = 4 * 1024 * 1024
@@ -146,8 +145,7 @@ def pack_batch(bodies: Sequence[Body], batch: int, chain: int) -> tuple[bytes, i
     return b"".join(parts), chain
 
 
-@dataclass(slots=True)
-class Scan:
+class Scan(Struct):
     """The result of reading a journal segment: its valid records, and how it ends."""
 
     records: list[tuple[int, Record]]

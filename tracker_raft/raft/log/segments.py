@@ -11,13 +11,14 @@ import struct
 from collections.abc import Callable
 from typing import Any
 
+from msgspec import Struct
+
 from tracker_raft.errors import Damaged, LocalError, Unsupported
 from tracker_raft.raft.log import head as journal_head
 from tracker_raft.raft.log import records
 from tracker_raft.raft.log.directory import Storage
 from tracker_raft.raft.log.head import ADVICE, Head
 from tracker_raft.raft.log.records import Body, Record, RecordKind, Scan
-from tracker_raft.support.structs import dataclass
 
 PREFIX = "log-"
 RECORD_OVERHEAD_BYTES = 32
@@ -39,8 +40,7 @@ _HEADER_TYPES: dict[str, tuple[type, ...]] = {
 since 0.2.0 ``head``."""
 
 
-@dataclass(frozen=True, slots=True)
-class Identity:
+class Identity(Struct, frozen=True):
     """The cluster, node and directory that a journal belongs to. ``storage_id`` is drawn once, when
     the directory is made. A member that returns with another one has lost its data."""
 
@@ -49,8 +49,7 @@ class Identity:
     storage_id: str
 
 
-@dataclass(slots=True)
-class Segment:
+class Segment(Struct):
     number: int
     last_index: int = 0
     """The highest index that any entry in this segment ever had."""
@@ -60,8 +59,7 @@ class Segment:
         return f"{PREFIX}{self.number:012d}"
 
 
-@dataclass(slots=True)
-class Batch:
+class Batch(Struct):
     """One batch on its way to the disk. :meth:`write` may run in the writer's thread."""
 
     storage: Storage

@@ -23,6 +23,7 @@ import hmac
 from typing import Any
 
 import msgpack
+from msgspec import Struct
 
 from tracker_raft.config import NODE_ID, Address
 from tracker_raft.errors import BadRequest
@@ -34,7 +35,6 @@ from tracker_raft.raft.membership.configuration import (
     ClusterMember,
     Configuration,
 )
-from tracker_raft.support.structs import dataclass
 
 SEAL_BYTES = 16
 BYTES_MAX = 64 * 1024
@@ -43,8 +43,7 @@ removed ones take 14 KiB."""
 TEXT_MAX = 300
 
 
-@dataclass(frozen=True, slots=True)
-class Attested:
+class Attested(Struct, frozen=True):
     """A sealed member list that another node sent. All storage ids in ``configuration`` are
     empty."""
 

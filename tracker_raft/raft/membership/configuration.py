@@ -25,13 +25,13 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Callable, Collection, Iterable
-from dataclasses import replace
+from copy import replace
 from typing import Any
 
 import msgpack
+from msgspec import Struct
 
 from tracker_raft.errors import BadRequest, LimitReached, NotFound, Unsupported
-from tracker_raft.support.structs import dataclass
 
 KIND = b"\x10"
 """First byte of a configuration entry. The library's own kinds are 0 to 3."""
@@ -43,8 +43,7 @@ RETIRED_MAX = 64
 are not told of their removal."""
 
 
-@dataclass(frozen=True, slots=True)
-class NodeFacts:
+class NodeFacts(Struct, frozen=True):
     """The storage id and addresses that a node reported about itself. Unknown ones are empty."""
 
     storage_id: str = ""
@@ -57,8 +56,7 @@ class NodeFacts:
     """Whether the node waited to join when it was linked."""
 
 
-@dataclass(frozen=True, slots=True)
-class ClusterMember:
+class ClusterMember(Struct, frozen=True):
     """One member of the cluster."""
 
     node: str
@@ -88,8 +86,7 @@ class ClusterMember:
         return replace(self, storage_id=storage_id, raft=raft, endpoint=endpoint)
 
 
-@dataclass(frozen=True, slots=True)
-class Configuration:
+class Configuration(Struct, frozen=True):
     """The list of all members of a cluster, sorted by node id."""
 
     members: tuple[ClusterMember, ...] = ()

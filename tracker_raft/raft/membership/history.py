@@ -17,10 +17,11 @@ from __future__ import annotations
 import hashlib
 from typing import Any
 
+from msgspec import Struct
+
 from tracker_raft.config import NODE_ID
 from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.wire import Message
-from tracker_raft.support.structs import dataclass
 
 DIGEST_CHARS = 16
 IDS_MAX = 64
@@ -31,8 +32,7 @@ def digest(data: bytes) -> str:
     return hashlib.sha256(data).hexdigest()[:DIGEST_CHARS]
 
 
-@dataclass(frozen=True, slots=True)
-class History:
+class History(Struct, frozen=True):
     """One tracker's statement about its history."""
 
     mark: str = ""

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from msgspec import Struct
+
 from tracker_raft.config import NODE_ID, PROTOCOL_VERSION, Address
 from tracker_raft.errors import BadRequest, Unsupported
 from tracker_raft.protocol.entries import INDEX_MAX
 from tracker_raft.protocol.fields import INTEGER_MAX, check_int
 from tracker_raft.protocol.wire import Message
 from tracker_raft.raft.membership.history import History
-from tracker_raft.support.structs import dataclass
 from tracker_raft.versions import NEWEST, OLDEST, SOFTWARE
 
 NOT_SAID = "-"
@@ -23,8 +24,7 @@ class OtherCluster(BadRequest):
     """A hello names another cluster."""
 
 
-@dataclass(frozen=True, slots=True)
-class NodeHello:
+class NodeHello(Struct, frozen=True):
     """The first message on a link between trackers, in which a node introduces itself."""
 
     node: str

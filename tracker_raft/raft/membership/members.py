@@ -36,7 +36,9 @@ Whom a node believes (``docs/internals/architecture.md`` has the argument)
 from __future__ import annotations
 
 from collections.abc import Callable, Container, Mapping
-from dataclasses import replace
+from copy import replace
+
+from msgspec import Struct
 
 from tracker_raft.config import NodeConfig
 from tracker_raft.raft.log.journal import LogEntry, SegmentJournal
@@ -60,11 +62,9 @@ from tracker_raft.raft.membership.refusals import (
 )
 from tracker_raft.raft.membership.stored_history import Origin
 from tracker_raft.support.bounded import drop_oldest
-from tracker_raft.support.structs import dataclass
 
 
-@dataclass(frozen=True, slots=True)
-class IndexedConfiguration:
+class IndexedConfiguration(Struct, frozen=True):
     """A member list and the index of its log entry. Index 0 means that the list comes from the
     settings."""
 
@@ -72,8 +72,7 @@ class IndexedConfiguration:
     configuration: Configuration
 
 
-@dataclass(frozen=True, slots=True)
-class AllowedNodes:
+class AllowedNodes(Struct, frozen=True):
     """Which nodes may be linked at one moment."""
 
     node: str

@@ -6,10 +6,11 @@ from __future__ import annotations
 from contextlib import suppress
 from enum import StrEnum
 
+from msgspec import Struct
+
 from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.wire import Message
 from tracker_raft.raft.membership.history import History
-from tracker_raft.support.structs import dataclass
 
 REASON_MAX = 500
 KEEP_ONE = "If this lasts, give each the directory of the cluster that you want to keep"
@@ -28,8 +29,7 @@ class Cause(StrEnum):
     OTHER_USER = "other user"
 
 
-@dataclass(frozen=True, slots=True)
-class Refusal:
+class Refusal(Struct, frozen=True):
     """Why a node is not to be linked."""
 
     reason: str
@@ -39,8 +39,7 @@ class Refusal:
     """The kind of the refusal, or None if it may pass by itself."""
 
 
-@dataclass(frozen=True, slots=True)
-class HeardRefusal:
+class HeardRefusal(Struct, frozen=True):
     """A lasting refusal of this node, and what the refusing node said about itself."""
 
     cause: Cause

@@ -5,11 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 
+from msgspec import Struct
+
 from tracker_raft.errors import P2PError
 from tracker_raft.protocol import wire
 from tracker_raft.protocol.entries import request_of
 from tracker_raft.protocol.envelope import request_id
-from tracker_raft.support.structs import dataclass
 
 HERE: Final = ""
 """Stands for the leader's id where this node itself has taken on a write or a read as leader."""
@@ -30,8 +31,7 @@ BatchCallback = Callable[[Sequence[Reply], int, Sequence[At]], None]
 positions in it."""
 
 
-@dataclass(slots=True, eq=False)
-class Pending:
+class Pending(Struct, eq=False):
     """An operation that is not answered yet, or several that another tracker has forwarded.
 
     Forwarded operations are logged and answered together. So they cost as much as one operation:

@@ -19,6 +19,8 @@ from collections.abc import Callable, Hashable
 from functools import partial
 from heapq import heapify, heappop, heappush
 
+from msgspec import Struct
+
 from tracker_raft.config import NodeConfig
 from tracker_raft.errors import Busy, NoLeader, P2PError
 from tracker_raft.protocol.operation import Level
@@ -29,7 +31,6 @@ from tracker_raft.raft.proposals.pending import HERE
 from tracker_raft.raft.wakeups import StepKind, StepScheduler
 from tracker_raft.support.boundary import Boundary
 from tracker_raft.support.net.budgets import Reservation, Reservations
-from tracker_raft.support.structs import dataclass
 
 READS_RETRY_S = 0.1
 """How long a client should wait before it repeats a read that was refused as busy. One round
@@ -47,8 +48,7 @@ Granted = Callable[[int | None], None]
 with None if there is none."""
 
 
-@dataclass(slots=True, eq=False)
-class _Read:
+class _Read(Struct, eq=False):
     """A read that waits for its log index, and then for that entry to be applied."""
 
     deadline_s: float
@@ -61,8 +61,7 @@ class _Read:
     answered: bool = False
 
 
-@dataclass(slots=True)
-class _Round:
+class _Round(Struct):
     """Reads that share one question: to ``leader`` for an index, or with :data:`HERE` to the voters
     whether this node still leads. Only the second kind uses the last three fields."""
 

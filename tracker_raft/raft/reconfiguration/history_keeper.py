@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable
-from dataclasses import replace
+from copy import replace
 
 from tracker_raft.config import NodeConfig
 from tracker_raft.protocol.wire import Message

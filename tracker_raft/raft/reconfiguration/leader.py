@@ -24,6 +24,8 @@ import logging
 from collections.abc import Callable
 from typing import Any
 
+from msgspec import Struct
+
 from tracker_raft.config import NodeConfig
 from tracker_raft.errors import (
     BadRequest,
@@ -46,7 +48,6 @@ from tracker_raft.raft.membership.configuration import (
     is_majority,
 )
 from tracker_raft.raft.membership.members import Membership
-from tracker_raft.support.structs import dataclass
 from tracker_raft.versions import MEMBERS
 
 log = logging.getLogger(__name__)
@@ -67,8 +68,7 @@ Done = Callable[[dict[str, Any] | None, P2PError | None], None]
 there is none."""
 
 
-@dataclass(slots=True)
-class CatchUp:
+class CatchUp(Struct):
     """Tracks in rounds how a learner catches up. A round lasts until the learner has all that the
     leader had when the round began."""
 
@@ -85,8 +85,7 @@ class CatchUp:
         return self.caught_up
 
 
-@dataclass(slots=True)
-class _Waiting:
+class _Waiting(Struct):
     deadline_s: float
     reply: dict[str, Any]
     done: Done

@@ -27,7 +27,7 @@ from __future__ import annotations
 import hashlib
 import struct
 from collections.abc import Callable
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 import msgpack
@@ -37,7 +37,6 @@ from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.raft.log.directory import Storage
 from tracker_raft.raft.membership.configuration import Configuration
 from tracker_raft.raft.membership.members import IndexedConfiguration
-from tracker_raft.support.structs import dataclass
 
 FORMAT = 1
 NAME = "snapshot"

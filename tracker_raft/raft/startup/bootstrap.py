@@ -19,6 +19,8 @@ from __future__ import annotations
 
 import zlib
 
+from msgspec import Struct
+
 from tracker_raft.errors import Damaged, LocalError, Unsupported
 from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.protocol.entries import INDEX_MAX
@@ -29,7 +31,6 @@ from tracker_raft.raft.snapshot import file
 from tracker_raft.raft.snapshot.file import Snapshot
 from tracker_raft.raft.startup.load import recover
 from tracker_raft.raft.startup.verify import ReadOnly, identity_of
-from tracker_raft.support.structs import dataclass
 
 ERA_BITS = 36
 """The size of an *era*, a range of log indexes that a restored cluster skips, as a power of two.
@@ -57,8 +58,7 @@ def bootstrap(storage: Storage, machine: TrackerMachine, cluster: str) -> Snapsh
     return file.write(storage, new, cluster, term=0)
 
 
-@dataclass(frozen=True, slots=True)
-class LastState:
+class LastState(Struct, frozen=True):
     """All that one node's directory holds, with its whole log applied."""
 
     identity: Identity

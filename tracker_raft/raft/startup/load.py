@@ -7,6 +7,8 @@ snapshot: entries would be missing, and the node neither votes nor leads.
 
 from __future__ import annotations
 
+from msgspec import Struct
+
 from tracker_raft.errors import Damaged, LocalError
 from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.raft.log.directory import Storage
@@ -19,11 +21,9 @@ from tracker_raft.raft.membership.members import IndexedConfiguration
 from tracker_raft.raft.membership.stored_history import StoredHistory
 from tracker_raft.raft.snapshot import file
 from tracker_raft.raft.snapshot.file import Snapshot
-from tracker_raft.support.structs import dataclass
 
 
-@dataclass(frozen=True, slots=True)
-class LoadedState:
+class LoadedState(Struct, frozen=True):
     """The parts of a replica that come from disk."""
 
     machine: TrackerMachine

@@ -13,7 +13,7 @@ directory has a history. After that they only give addresses:
 from __future__ import annotations
 
 import logging
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 
 from tracker_raft.config import Member, NodeConfig

@@ -5,6 +5,8 @@ from __future__ import annotations
 from contextlib import closing
 from pathlib import Path
 
+from msgspec import Struct
+
 from tracker_raft.raft.log import head
 from tracker_raft.raft.log.directory import Directory, Storage
 from tracker_raft.raft.log.segments import PREFIX
@@ -13,11 +15,9 @@ from tracker_raft.raft.startup.bootstrap import last_state
 from tracker_raft.raft.startup.load import recover
 from tracker_raft.raft.startup.stored_members import StoredMembers
 from tracker_raft.raft.startup.verify import ReadOnly, identity_of
-from tracker_raft.support.structs import dataclass
 
 
-@dataclass(frozen=True, slots=True)
-class Use:
+class Use(Struct, frozen=True):
     """How a cluster has used a directory."""
 
     is_alone: bool

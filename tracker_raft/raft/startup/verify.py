@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
+
 from tracker_raft.errors import P2PError
 from tracker_raft.raft.log import head, records
 from tracker_raft.raft.log.directory import Storage
@@ -9,7 +11,6 @@ from tracker_raft.raft.log.segments import PREFIX, Identity
 from tracker_raft.raft.snapshot import file
 from tracker_raft.raft.startup.load import recover
 from tracker_raft.raft.startup.stored_members import StoredMembers
-from tracker_raft.support.structs import dataclass
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,7 +10,7 @@ import logging
 import ssl
 from collections.abc import Callable, Collection
 from contextlib import suppress
-from dataclasses import replace
+from copy import replace
 from typing import Protocol
 
 from tracker_raft.errors import BadRequest, P2PError

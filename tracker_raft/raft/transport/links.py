@@ -21,7 +21,7 @@ import logging
 import random
 import ssl
 from collections.abc import Callable, Collection, Coroutine
-from dataclasses import replace
+from copy import replace
 from functools import partial
 from typing import Any
 

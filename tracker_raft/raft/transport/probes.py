@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from dataclasses import replace
+from copy import replace
 from typing import Protocol
 
 from tracker_raft.config import Address, NodeConfig

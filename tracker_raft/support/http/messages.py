@@ -5,12 +5,11 @@ from __future__ import annotations
 import ipaddress
 import re
 from collections.abc import AsyncGenerator, Callable, Collection, Mapping
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 from urllib.parse import parse_qs, unquote
 
 from tracker_raft.errors import BadRequest
-from tracker_raft.support.structs import dataclass
 
 if TYPE_CHECKING:
     from tracker_raft.support.http.streams import EventStream

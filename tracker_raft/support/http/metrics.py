@@ -9,8 +9,9 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 from enum import StrEnum
 
+from msgspec import Struct
+
 from tracker_raft.support.histogram import Histogram
-from tracker_raft.support.structs import dataclass
 
 Reading = float | Histogram | Mapping[str, float] | None
 """The value of a metric: a number, a histogram, a number for each value of its label, or None if it
@@ -23,8 +24,7 @@ class MetricKind(StrEnum):
     HISTOGRAM = "histogram"
 
 
-@dataclass(frozen=True, slots=True)
-class Metric[State]:
+class Metric[State](Struct, frozen=True):
     """One Prometheus metric: its name, its help text, and the function that reads its value."""
 
     name: str

@@ -18,6 +18,8 @@ import ssl
 from collections.abc import Awaitable, Callable
 from typing import Final
 
+from msgspec import Struct
+
 from tracker_raft.errors import BadRequest, Forbidden, P2PError
 from tracker_raft.support.boundary import Boundary
 from tracker_raft.support.http.connection import HEAD_BYTES_MAX, HttpConnection
@@ -25,7 +27,6 @@ from tracker_raft.support.http.messages import Request, Response, said
 from tracker_raft.support.net.acceptor import Acceptor
 from tracker_raft.support.net.admission import Admission, AdmissionLimits, ConnectionSlot, is_local
 from tracker_raft.support.net.handshakes import HandshakeQueue
-from tracker_raft.support.structs import dataclass
 
 CONNECTIONS_MAX: Final = 64
 PENDING_MAX: Final = 32
@@ -43,8 +44,7 @@ CLEAR_REFUSAL: Final = (
 )
 
 
-@dataclass(frozen=True, slots=True)
-class PortLimits:
+class PortLimits(Struct, frozen=True):
     """The limits on the connections and requests of one HTTP port."""
 
     connections_max: int = CONNECTIONS_MAX

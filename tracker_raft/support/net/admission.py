@@ -35,9 +35,10 @@ from collections.abc import Callable
 from itertools import islice
 from typing import Protocol
 
+from msgspec import Struct
+
 from tracker_raft.errors import Busy, P2PError
 from tracker_raft.support.net.budgets import BudgetUse
-from tracker_raft.support.structs import dataclass
 
 LOOKS_MAX = 16
 NO_HELLO = "no hello"
@@ -49,8 +50,7 @@ PACE = 100
 the port's connections per ``idle_s``."""
 
 
-@dataclass(frozen=True, slots=True)
-class AdmissionLimits:
+class AdmissionLimits(Struct, frozen=True):
     """The limits on the connections of one port."""
 
     places_max: int

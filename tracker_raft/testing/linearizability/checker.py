@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterable, Sequence
+from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
 
@@ -11,7 +12,6 @@ from tracker_raft.support.arguments import (
     checked,
     in_seconds,
 )
-from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system import real_time as time
 from tracker_raft.testing.linearizability.counterexample import Counterexample, explain
 from tracker_raft.testing.linearizability.models import Model

@@ -13,11 +13,10 @@ operations), the last operations are shown, with the possible states before them
 from __future__ import annotations
 
 from collections.abc import Hashable, Iterable, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import Final
 
 from tracker_raft.support.output.escape import shown
-from tracker_raft.support.structs import dataclass
 from tracker_raft.testing.linearizability.models import Model
 from tracker_raft.testing.linearizability.operations import UNKNOWN, TimedOperation
 from tracker_raft.testing.linearizability.search import Found, Search, order_of

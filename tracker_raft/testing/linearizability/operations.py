@@ -6,9 +6,8 @@ Times never go back: seconds since the history began, or line numbers of a log.
 from __future__ import annotations
 
 from collections.abc import Hashable
+from dataclasses import dataclass
 from typing import Any, Final
-
-from tracker_raft.support.structs import dataclass
 
 
 class _Unknown:

@@ -13,12 +13,12 @@ from __future__ import annotations
 import re
 from bisect import bisect_left, bisect_right
 from collections.abc import Hashable, Iterable, Mapping, Sequence
-from dataclasses import field
 from html import escape
 from typing import Final
 
+from msgspec import Struct, field
+
 from tracker_raft.support.output.escape import shown
-from tracker_raft.support.structs import dataclass
 from tracker_raft.testing.linearizability.checker import Result, Verdict
 from tracker_raft.testing.linearizability.counterexample import (
     state_text,
@@ -79,8 +79,7 @@ text.end{text-anchor:end}
 """
 
 
-@dataclass(slots=True)
-class _Scene:
+class _Scene(Struct):
     """The operations, states and titles that one picture shows."""
 
     operations: Sequence[TimedOperation]

@@ -25,10 +25,10 @@ from __future__ import annotations
 
 import heapq
 from collections.abc import Callable, Hashable, Iterable, Sequence
-from dataclasses import field
 from typing import Final, NamedTuple
 
-from tracker_raft.support.structs import dataclass
+from msgspec import Struct, field
+
 from tracker_raft.testing.linearizability.models import Model
 from tracker_raft.testing.linearizability.operations import UNKNOWN, TimedOperation
 
@@ -90,8 +90,7 @@ class _Return(NamedTuple):
     """The number of operations with an unknown outcome that were called before this return."""
 
 
-@dataclass(slots=True)
-class Found:
+class Found(Struct):
     """The result of a search for a valid order of operations."""
 
     linearizable: bool | None

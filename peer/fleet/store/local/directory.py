@@ -20,11 +20,12 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final, Self
 
+from msgspec import Struct
+
 from peer.files.destination import explained
 from peer.fleet.store.disk import BESIDE, DISK, Disk, Link
 from peer.fleet.store.local.links import VERSIONS, Links
 from tracker_raft.errors import BadRequest, LocalError
-from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system.own_files import require_own_directory
 
 PATHS: Final = "paths"
@@ -32,8 +33,7 @@ OWNER: Final = ".@store"
 EVERYBODY: Final = "all"
 
 
-@dataclass(frozen=True, slots=True)
-class Readers:
+class Readers(Struct, frozen=True):
     """The users who may read a store's paths, besides their owner."""
 
     everybody: bool = False

@@ -12,6 +12,8 @@ import os
 from collections.abc import Callable, Generator, Iterator
 from typing import Final
 
+from msgspec import Struct
+
 from peer.content.pieces import HASH_BYTES
 from peer.files.changing_files import Hashed
 from peer.files.hash_cache import is_settled, stamps_of
@@ -21,7 +23,6 @@ from peer.files.writers import Writers
 from peer.support.file_buffer import file_buffer
 from peer.transfer.watching.live.waiting import Order, Reading
 from tracker_raft.errors import LocalError
-from tracker_raft.support.structs import dataclass
 from tracker_raft.support.system import real_time as time
 
 FILE_COST_BYTES: Final = 32 * 1024
@@ -31,8 +32,7 @@ Steps = Generator[int, None, Reading]
 """Yields the number of bytes of each step."""
 
 
-@dataclass(slots=True)
-class _Job:
+class _Job(Struct):
     order: Order
     steps: Steps
     left: int

@@ -18,6 +18,8 @@ import math
 from collections.abc import Collection, Iterator, Mapping
 from typing import Final, NamedTuple, Protocol
 
+from msgspec import Struct
+
 from peer.content.manifest import LIMITS
 from peer.content.pieces import HASH_BYTES
 from peer.files.changing_files import Hashed
@@ -32,7 +34,6 @@ from peer.transfer.watching.live.published import Batch, Published, Put, above, 
 from peer.transfer.watching.live.renames import old_names
 from peer.transfer.watching.settling import Changes, Entry, is_lost
 from tracker_raft.config import MIB
-from tracker_raft.support.structs import dataclass
 
 GROWING_S: Final = 30.0
 GROWING_BYTES_S: Final = 20 * MIB
@@ -104,8 +105,7 @@ class Plan(NamedTuple):
     again_s: float
 
 
-@dataclass(slots=True)
-class _Change:
+class _Change(Struct):
     since_s: float
     changed_s: float
     check_s: float = -math.inf

@@ -3,7 +3,7 @@
 import random
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
-from dataclasses import replace
+from copy import replace
 from email.utils import formatdate, parsedate_to_datetime
 from http.client import HTTPConnection
 from urllib.parse import quote, unquote_plus, urlencode

@@ -9,7 +9,7 @@ import shutil
 import subprocess
 from collections.abc import Iterator
 from contextlib import ExitStack, closing
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 from typing import Any
 

@@ -3,12 +3,12 @@ and fetching is not what it promises."""
 
 from __future__ import annotations
 
-import dataclasses
 import io
 import os
 import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
+from copy import replace
 from pathlib import Path
 
 import pytest
@@ -273,7 +273,7 @@ def test_a_reader_whose_source_goes_is_told(
     """Broken if a read waits for ever for pieces that will not come."""
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
     random_file(tmp_path / "f", 16 * MIB)
-    limits, gone = dataclasses.replace(QUICK, stall_timeout_s=0.2), threading.Event()
+    limits, gone = replace(QUICK, stall_timeout_s=0.2), threading.Event()
     with (
         no_stall_before(lambda download: gone.is_set()),
         slow(trackers, tmp_path / "f") as source,

@@ -3,12 +3,12 @@ trade, a limit is none, or a peer that misbehaves costs more than moments."""
 
 from __future__ import annotations
 
-import dataclasses
 import threading
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
+from copy import replace
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -48,7 +48,7 @@ from peer.transfer.upload.slots import Slots
 from tracker_raft.errors import BadRequest, Busy, NotFound
 from tracker_raft.protocol import wire
 
-HOPELESS = dataclasses.replace(QUICK, stall_timeout_s=1000.0)
+HOPELESS = replace(QUICK, stall_timeout_s=1000.0)
 """Only the loss of every known peer ends a fetch; one that waits longer runs into the time limit of
 the test."""
 
@@ -375,7 +375,7 @@ def test_a_paused_peer_costs_moments(world: World) -> None:
     path = world.random_file(60)
     content = world.seed(path, "z")
     world.listen("a", content, manifest_alone(path))
-    patient = dataclasses.replace(QUICK, progress_timeout_s=1000.0, stall_timeout_s=2000.0)
+    patient = replace(QUICK, progress_timeout_s=1000.0, stall_timeout_s=2000.0)
     fetched = world.fetch(content, limits=patient)
     assert fetched.path.read_bytes() == path.read_bytes()
 
@@ -451,7 +451,7 @@ def test_trackers_may_be_away_while_it_runs(world: World) -> None:
 def test_no_slot_is_busy_with_a_time_and_the_connection_goes_on(world: World) -> None:
     """Broken if a full peer hangs up, or serves more than it may."""
     path = world.random_file(20)
-    content = world.seed(path, limits=dataclasses.replace(QUICK, upload_slots_max=1))
+    content = world.seed(path, limits=replace(QUICK, upload_slots_max=1))
     address = world.seeders["seeder"].address
     take, now_s = Slots.take, time.monotonic()
     with Asker(address) as one, Asker(address) as two, pytest.MonkeyPatch.context() as patch:
@@ -478,7 +478,7 @@ def test_rate_limits_hold(world: World, side: str, monkeypatch: pytest.MonkeyPat
     monkeypatch.setattr(throttle, "time", SimpleNamespace(monotonic=lambda: now_s))
     monkeypatch.setattr(throttle.Throttle, "wait", lambda self, size, _: wait(self, size, pass_by))
     path = world.random_file(30)
-    limited = dataclasses.replace(QUICK, **{f"{side}_bytes_s": 40 * PIECE})
+    limited = replace(QUICK, **{f"{side}_bytes_s": 40 * PIECE})
     content = world.seed(path, limits=limited if side == "up" else QUICK)
     fetched = world.fetch(content, limits=limited if side == "down" else QUICK)
     assert fetched.path.read_bytes() == path.read_bytes()
@@ -547,7 +547,7 @@ def test_a_request_that_cannot_be_given_back_is_answered_in_time(
     """Broken if the fetches from a slow seeder fail, because they get no byte in its queue."""
     fix_uplink(monkeypatch, runs=1, late_s=3600.0)
     path = world.random_file(2)
-    content = world.seed(path, limits=dataclasses.replace(QUICK, progress_timeout_s=0.02))
+    content = world.seed(path, limits=replace(QUICK, progress_timeout_s=0.02))
     seeder = world.seeders["seeder"]
     with Asker(seeder.address, peer="other"):
         (sending,) = seeder._sessions

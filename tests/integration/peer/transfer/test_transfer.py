@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import dataclasses
 import errno
 import os
 import re
@@ -12,6 +11,7 @@ import threading
 import time
 from collections.abc import Iterator
 from contextlib import AbstractContextManager
+from copy import replace
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -300,7 +300,7 @@ def test_no_source_says_what_is_missing(world: World) -> None:
         return hooks[-1]
 
     content = world.seed(path, "part", wrap=hook, complete=False)
-    limits = dataclasses.replace(QUICK, stall_timeout_s=0.3)
+    limits = replace(QUICK, stall_timeout_s=0.3)
     with no_source(r"10 of 50 pieces are missing \(numbers 40-49\)") as caught:
         world.fetch(content, limits=limits)
     text = str(caught.value)

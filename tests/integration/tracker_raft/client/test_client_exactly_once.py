@@ -6,7 +6,7 @@ import queue
 import random
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import replace
+from copy import replace
 
 import fake_tracker as fake
 import pytest

@@ -8,7 +8,7 @@ import re
 import socket
 import ssl
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 
 import pytest

@@ -6,7 +6,7 @@ import asyncio
 import logging
 import socket
 from contextlib import AsyncExitStack, closing, suppress
-from dataclasses import replace
+from copy import replace
 from pathlib import Path
 from unittest.mock import patch
 

@@ -4,7 +4,6 @@ another client waiting."""
 from __future__ import annotations
 
 import asyncio
-import dataclasses
 import itertools
 import threading
 from collections.abc import Awaitable, Callable
@@ -13,6 +12,7 @@ from types import SimpleNamespace
 from typing import Any, Final, NoReturn
 
 import msgpack
+import msgspec
 import pytest
 from tracker_driver import WAIT_S, Client, Serving, serving
 
@@ -244,7 +244,7 @@ ODD: Final[dict[str, Any]] = {
 
 
 def fields_of(word: str) -> tuple[str, ...]:
-    own = tuple(spec.name for spec in dataclasses.fields(BY_NAME[word]))
+    own = tuple(spec.name for spec in msgspec.structs.fields(BY_NAME[word]))
     return own + tuple(name for name in envelope.FIELDS if name not in own)
 
 

@@ -1,7 +1,7 @@
 """A push conflicts only with another's change: a short search of nights, and stories."""
 
 import re
-from dataclasses import replace
+from copy import replace
 
 import pytest
 from further_cases import extended

@@ -8,7 +8,7 @@ link are in memory, and never fail.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import replace
+from copy import replace
 from types import SimpleNamespace
 from typing import Any, Final, NamedTuple
 

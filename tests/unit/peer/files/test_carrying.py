@@ -5,7 +5,7 @@ import hashlib
 import os
 import random
 from contextlib import closing
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

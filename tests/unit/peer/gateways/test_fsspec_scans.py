@@ -2,7 +2,7 @@
 
 import copy
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import replace
+from copy import replace
 from types import SimpleNamespace
 
 import pytest

@@ -1,7 +1,7 @@
 """Which evidence makes two files of an origin the same."""
 
 import base64
-from dataclasses import replace
+from copy import replace
 from datetime import UTC, datetime
 
 import pytest

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from dataclasses import field, replace
+from copy import replace
+from dataclasses import dataclass, field
 
 import pytest
 
@@ -12,7 +13,6 @@ from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest, OutcomeUnknown
 from tracker_raft.protocol.files import Lookup, Remove
 from tracker_raft.protocol.roles import AccessRole
-from tracker_raft.support.structs import dataclass
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,6 +1,6 @@
 """A client joins the pages of a search, from trackers that search and from those that do not."""
 
-from dataclasses import replace
+from copy import replace
 from itertools import cycle
 
 import pytest

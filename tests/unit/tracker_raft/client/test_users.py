@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
+from copy import replace
 
 from tracker_raft import KeyState
 from tracker_raft.client.calls.users import invited_by, joined_like, keys_of

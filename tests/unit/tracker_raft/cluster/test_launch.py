@@ -2,7 +2,7 @@
 
 import math
 import os
-from dataclasses import replace
+from copy import replace
 from itertools import pairwise
 from types import SimpleNamespace
 

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-import dataclasses
 from collections.abc import Callable
+from copy import replace
 
+import msgspec
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -141,7 +142,7 @@ EXAMPLES: list[Operation] = [
     Publish("models/ä b", CONTENT, 0, 1, 16 * 1024, "owner", "group", replace=True),
     Publish("models/a", CONTENT, 10, 100, 512 * 1024, signature=SIGNED),
     PublishMany.of([NewFile("a", CONTENT, 1, 2, 16384), NewFile("ä", CONTENT, 1, 2, 16384, "me")]),
-    dataclasses.replace(
+    replace(
         PublishMany.of([NewFile("a", CONTENT, 1, 2, 16384)]),
         signer=SIGNED[:SIGNER_BYTES],
         signatures=bytes(80),
@@ -360,8 +361,8 @@ def test_a_missing_field_is_named(word: str) -> None:
     """Broken: a request without a field is run with a guess, or refused without a reason."""
     required = [
         spec.name
-        for spec in dataclasses.fields(BY_NAME[word])
-        if spec.default is dataclasses.MISSING
+        for spec in msgspec.structs.fields(BY_NAME[word])
+        if spec.default is msgspec.NODEFAULT
     ]
     if required:
         with pytest.raises(BadRequest, match=f"{word} lacks '{required[0]}'"):
@@ -486,7 +487,7 @@ def test_arbitrary_requests_are_operations_or_bad_requests(data: st.DataObject) 
     """Broken: a malformed request raises what a tracker does not expect, in the apply path too."""
     cls = BY_NAME[data.draw(st.sampled_from(sorted(BY_NAME)))]
     message: wire.Message = {"op": cls.op}
-    for spec in dataclasses.fields(cls):
+    for spec in msgspec.structs.fields(cls):
         if data.draw(st.booleans()):
             message[spec.name] = data.draw(plain)
     try:

@@ -16,7 +16,7 @@ WHOLE = {"since": NEWEST, "role": PUBLISHER, "names": "name", "phrase": "pinned 
 
 def declare(**declared):
     @write("pin", **declared)
-    class Pin(Operation):
+    class Pin(Operation, frozen=True):
         name: str
 
         def audit(self, ok):
@@ -54,7 +54,7 @@ def test_a_phrase_needs_audit_rows():
     with pytest.raises(TypeError, match="audit"):
 
         @write("pin", **WHOLE)
-        class Pin(Operation):
+        class Pin(Operation, frozen=True):
             name: str
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import gc
 import sys
-from dataclasses import replace
+from copy import replace
 from types import FrameType
 from typing import Any
 

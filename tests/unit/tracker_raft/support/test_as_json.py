@@ -1,5 +1,6 @@
 """Results become JSON, also in a web framework."""
 
+from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -7,7 +8,6 @@ import pytest
 
 from tracker_raft import Address, Level
 from tracker_raft.support.as_json import AsJson, HexBytes, json_ready
-from tracker_raft.support.structs import dataclass
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import field
+from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
 
@@ -47,7 +47,6 @@ from tracker_raft.support.arguments import (
     in_bytes,
 )
 from tracker_raft.support.as_json import AsJson
-from tracker_raft.support.structs import dataclass
 
 PAGE = 500
 COPIES_FEATURE = Feature(lambda: ReadMissingCopies(limit=1))

@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 import secrets
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import Any, Final
 
 from tracker_raft.client.calls.arguments import OMITTED, milliseconds, narrowing
@@ -30,7 +30,6 @@ from tracker_raft.support.arguments import (
 )
 from tracker_raft.support.as_json import AsJson
 from tracker_raft.support.checks import INTEGER_MAX
-from tracker_raft.support.structs import dataclass
 
 FINISH_S: Final = 5.0
 """The deadline for telling the trackers that the client has seen its push committed."""

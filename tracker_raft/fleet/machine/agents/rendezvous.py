@@ -20,15 +20,15 @@ from __future__ import annotations
 
 from bisect import bisect_left, insort
 from collections.abc import Callable, Iterator, Mapping, Set
-from dataclasses import field
 from hashlib import blake2b
 from heapq import nlargest
 from math import inf
 from typing import Final
 
+from msgspec import Struct, field
+
 from tracker_raft.fleet.protocol.agents import parse_labels
 from tracker_raft.protocol.namespaces import namespace_of
-from tracker_raft.support.structs import dataclass
 
 PlacementKey = tuple[str, str]
 """The name and the selector of a placement."""
@@ -57,8 +57,7 @@ def by_weight(agents: Mapping[str, int], name_number: int) -> list[str]:
     return sorted(weights, key=weights.__getitem__, reverse=True)
 
 
-@dataclass(slots=True, eq=False)
-class _Choice:
+class _Choice(Struct, eq=False):
     """The agents that are chosen for one placement that asks for a fixed number of copies."""
 
     name: str
@@ -125,8 +124,7 @@ class _Choice:
         return self.best[-self.copies][1] if had and len(self.best) >= self.copies else None
 
 
-@dataclass(slots=True, eq=False)
-class _Group:
+class _Group(Struct, eq=False):
     """All placements with one selector, and the agents that match it."""
 
     selector: Mapping[str, str]

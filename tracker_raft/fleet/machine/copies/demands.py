@@ -9,11 +9,11 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Set
-from dataclasses import field
 from enum import IntEnum
 from operator import itemgetter
 from typing import Any, Final
 
+from msgspec import Struct, field
 from sortedcontainers import SortedDict, SortedSet
 
 from tracker_raft.errors import NotFound
@@ -27,7 +27,6 @@ from tracker_raft.machine.snapshot.keyed import KeyedRows
 from tracker_raft.machine.snapshot.table import Row, Table, all_rows
 from tracker_raft.machine.swarm.swarm_table import SwarmTable
 from tracker_raft.protocol.fields import check_int, split_reference
-from tracker_raft.support.structs import dataclass
 from tracker_raft.versions import Features
 
 KEPT: Final = "*"
@@ -51,8 +50,7 @@ class Mark(IntEnum):
     """The agent's copy is moving to another host."""
 
 
-@dataclass(slots=True, eq=False)
-class Demand:
+class Demand(Struct, eq=False):
     key: PlacementKey
     on: str
     copies: int

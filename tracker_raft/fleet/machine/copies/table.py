@@ -7,7 +7,7 @@ decide what to repair.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable
-from dataclasses import replace
+from copy import replace
 from heapq import nsmallest
 from itertools import islice
 from typing import Any, Final

@@ -7,7 +7,7 @@ A reference can have several placements. A live agent that one of them selects i
 from __future__ import annotations
 
 from collections.abc import Callable, Set
-from dataclasses import replace
+from copy import replace
 from functools import lru_cache
 from typing import Final
 

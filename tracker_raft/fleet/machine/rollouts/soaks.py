@@ -6,7 +6,7 @@ hosts. The trackers only pass it on, and the agents wait.
 
 from __future__ import annotations
 
-from dataclasses import replace
+from copy import replace
 
 from tracker_raft.fleet.machine.agents.rendezvous import PlacementKey
 from tracker_raft.fleet.machine.rollouts.members import Members

@@ -8,7 +8,7 @@ import random
 import shutil
 import subprocess
 from contextlib import ExitStack, suppress
-from dataclasses import replace
+from copy import replace
 from itertools import count
 from pathlib import Path
 from types import SimpleNamespace

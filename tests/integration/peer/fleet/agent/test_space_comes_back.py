@@ -1,7 +1,7 @@
 """Releases go on with small stores and many tags, and dropped versions leave the disk."""
 
 import os
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

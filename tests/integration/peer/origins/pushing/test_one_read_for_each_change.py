@@ -4,7 +4,7 @@ import hashlib
 import itertools
 import random
 from contextlib import ExitStack, closing
-from dataclasses import replace
+from copy import replace
 
 import pytest
 from fleet.agent_world import running_agent, socket_directory

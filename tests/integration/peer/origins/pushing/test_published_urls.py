@@ -1,7 +1,7 @@
 """A name from a URL has versions, and its origin stands in for lost copies."""
 
 import random
-from dataclasses import replace
+from copy import replace
 
 import pytest
 from origins.origin_world import NAME, quick_world

@@ -1,7 +1,7 @@
 """A download opens and closes the connections that its measurements ask for."""
 
-import dataclasses
 from concurrent.futures import ThreadPoolExecutor
+from copy import replace
 
 import pytest
 from peer_world import PIECE, QUICK, Gate, world_in
@@ -52,7 +52,7 @@ def test_a_peer_without_a_place_for_more_is_not_given_up(world, wanted, monkeypa
     monkeypatch.setattr(Widening, "step_back", lambda _, now_s: refusals.append(now_s))
     monkeypatch.setattr(widening, "MEASURE_S", 0.0)
     wanted[0] = 2
-    limits = dataclasses.replace(QUICK, serve_connections_max=2)
+    limits = replace(QUICK, serve_connections_max=2)
     content = world.seed(world.random_file(128), "seeder", limits=limits)
     gate = Gate().hold(world.seeders["seeder"])
     download = world.download(content, "copy")

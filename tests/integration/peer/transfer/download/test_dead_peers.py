@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import dataclasses
 import random
 import socket
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack, closing
+from copy import replace
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -72,7 +72,7 @@ def test_two_hundred_silent_peers_hide_no_living_one(world: World) -> None:
             world.trackers.join(
                 f"dead-{number}", f"127.0.0.1:{dead.getsockname()[1]}", content, complete=True
             )
-        limits = dataclasses.replace(QUICK, progress_timeout_s=3600.0)
+        limits = replace(QUICK, progress_timeout_s=3600.0)
         fetched = world.fetch(content, limits=limits)
     assert fetched.bytes == 20 * PIECE
 
@@ -93,7 +93,7 @@ def test_a_peer_that_was_found_dead_delivers_after_its_restart(
     first, (record,) = world.seeders["seeder"], world.trackers.peers(content).peers
     first.close()
     with no_source("cannot be reached"):
-        world.fetch(content, pool=pool, limits=dataclasses.replace(QUICK, stall_timeout_s=0.2))
+        world.fetch(content, pool=pool, limits=replace(QUICK, stall_timeout_s=0.2))
     assert "seeder" in pool.absent([record], time.monotonic())
     with closing(Seeder("seeder", served, first.address, limits=QUICK)):
         assert world.fetch(content, pool=pool).bytes == 2 * PIECE

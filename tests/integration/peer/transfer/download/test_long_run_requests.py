@@ -1,6 +1,6 @@
 """A download requests long runs only from a seeder that offers them."""
 
-from dataclasses import replace
+from copy import replace
 
 import pytest
 from peer_world import PIECE, QUICK, world_in

@@ -3,7 +3,6 @@ the same eight times over the network, or wait for one that brings nothing."""
 
 from __future__ import annotations
 
-import dataclasses
 import itertools
 import os
 import socket
@@ -11,6 +10,7 @@ import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from copy import replace
 from pathlib import Path
 
 import pytest
@@ -105,9 +105,9 @@ def test_what_a_neighbour_fetches_is_not_fetched_again(
     trackers: FakeClient, far: ContentId, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, ends: str
 ) -> None:
     """Broken: the network is used beside a neighbour, or not used when that one is of no use."""
-    limits = dataclasses.replace(QUICK, progress_timeout_s=3600.0)
+    limits = replace(QUICK, progress_timeout_s=3600.0)
     if ends == "it is silent":
-        limits = dataclasses.replace(limits, progress_timeout_s=0.3)
+        limits = replace(limits, progress_timeout_s=0.3)
         hurry_only(monkeypatch, lambda address: address.host != ELSEWHERE)
     near_trackers = FakeClient()  # the others know nothing of it
     with (

@@ -5,11 +5,11 @@ If a test here fails, the first seconds of a swarm are a star: all bytes come fr
 
 from __future__ import annotations
 
-import dataclasses
 import random
 import threading
 from collections.abc import Iterator
 from contextlib import ExitStack
+from copy import replace
 from pathlib import Path
 
 import pytest
@@ -35,7 +35,7 @@ from peer.transfer.upload.seeder import Seeder
 from tracker_raft.errors import BadRequest, NotFound
 from tracker_raft.protocol.records import PeerRecord
 
-ASKS_ONCE = dataclasses.replace(QUICK, ask_interval_s=3600.0)
+ASKS_ONCE = replace(QUICK, ask_interval_s=3600.0)
 
 
 @pytest.fixture(autouse=True)

@@ -6,7 +6,7 @@ import socket
 import weakref
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
-from dataclasses import replace
+from copy import replace
 
 import pytest
 from asker import Asker

@@ -3,11 +3,11 @@ download that an honest one could finish, or a wrong byte reaches the disk."""
 
 from __future__ import annotations
 
-import dataclasses
 import os
 import socket
 import struct
 from collections.abc import Callable, Iterator
+from copy import replace
 from pathlib import Path
 
 import msgpack
@@ -106,7 +106,7 @@ def test_a_stalling_peer_costs_a_progress_deadline(
         if any("sent nothing for 0.3 s" in row["trouble"] for row in download.snapshot()["peers"]):
             world.announce("z", honest, content)
 
-    limits = dataclasses.replace(QUICK, progress_timeout_s=0.3)
+    limits = replace(QUICK, progress_timeout_s=0.3)
     download = world.download(content, limits=limits, progress=help_after_the_deadline)
     check(download.run(), path)
 
@@ -120,7 +120,7 @@ def test_a_trickling_peer_stalls(world: World) -> None:
         return messages.encode_ok(number, {"bytes": wanted.count * PIECE}) + b"x"
 
     world.listen("a", content, manifest_alone(path, trickle))
-    limits = dataclasses.replace(QUICK, progress_timeout_s=0.3, stall_timeout_s=0.1)
+    limits = replace(QUICK, progress_timeout_s=0.3, stall_timeout_s=0.1)
     with no_source(r"a at .* sent (\d+ bytes in [\d.]+|nothing for 0\.3) s"):
         world.fetch(content, limits=limits)
 

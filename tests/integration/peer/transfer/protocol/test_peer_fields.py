@@ -3,12 +3,12 @@ fails, one frame of a stranger ends more than its own connection."""
 
 from __future__ import annotations
 
-import dataclasses
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import msgpack
+import msgspec
 import pytest
 from asker import Asker
 from peer_world import World, world_in
@@ -29,7 +29,7 @@ HOSTILE: list[Any] = [
 MARK = 666
 """The id of the request that fails."""
 FIELDS = [
-    (word, spec.name) for word, cls in BY_OPERATION.items() for spec in dataclasses.fields(cls)
+    (word, spec.name) for word, cls in BY_OPERATION.items() for spec in msgspec.structs.fields(cls)
 ]
 
 

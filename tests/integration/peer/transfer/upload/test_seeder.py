@@ -8,6 +8,7 @@ import os
 import socket
 from collections.abc import Iterator
 from contextlib import ExitStack
+from copy import replace
 from pathlib import Path
 
 import pytest
@@ -69,7 +70,7 @@ def test_bytes_are_counted_before_they_arrive(world: World, monkeypatch) -> None
 
 def test_a_seeder_that_closes_keeps_its_rate(world: World) -> None:
     """Broken if all that was held back leaves at once."""
-    content = world.seed(world.random_file(10), limits=dataclasses.replace(QUICK, up_bytes_s=1000))
+    content = world.seed(world.random_file(10), limits=replace(QUICK, up_bytes_s=1000))
     seeder = world.seeders["seeder"]
     with Asker(seeder.address) as asker:
         asker.link.send(messages.encode_request(1, GetPieces(content, 0, 10)))
@@ -193,7 +194,7 @@ def test_connections_are_bounded(world: World, monkeypatch: pytest.MonkeyPatch) 
     """Broken if a crowd can take every thread of a peer."""
     monkeypatch.setattr(seeder_module, "UNUSED_CLOSE_S", 60.0)
     path = world.random_file(1)
-    limits = dataclasses.replace(QUICK, serve_connections_max=2)
+    limits = replace(QUICK, serve_connections_max=2)
     world.seed(path, limits=limits)
     address = world.seeders["seeder"].address
     with Asker(address) as first, Asker(address):
@@ -213,7 +214,7 @@ def test_connections_that_ask_for_nothing_make_room(
     """Broken: who opens 64 connections and says hello keeps those who fetch from the same address
     out for 20 s at a time."""
     monkeypatch.setattr(seeder_module, "UNUSED_CLOSE_S", 0.01)
-    limits = dataclasses.replace(QUICK, serve_connections_max=2)
+    limits = replace(QUICK, serve_connections_max=2)
     content = world.seed(world.random_file(1), limits=limits)
     address = world.seeders["seeder"].address
 
@@ -233,7 +234,7 @@ def test_silence_is_not_borne_for_ever(
     world: World, monkeypatch: pytest.MonkeyPatch, greet: bool
 ) -> None:
     """Broken if silent connections hold threads until the process ends."""
-    limits = dataclasses.replace(QUICK, idle_timeout_s=0.1 if greet else 3600.0)
+    limits = replace(QUICK, idle_timeout_s=0.1 if greet else 3600.0)
     world.seed(world.random_file(1), limits=limits)
     # The seeder's admission has read its limit by now, so only the connection gets this one.
     tune(monkeypatch, hello_timeout_s=3600.0 if greet else 0.1)
@@ -247,9 +248,7 @@ def test_a_reader_that_takes_nothing_is_closed(world: World) -> None:
     path = world.directory / "large"
     with path.open("wb") as file:
         file.truncate(64 * 1024 * 1024)
-    content = world.seed(
-        path, piece_bytes=512 * 1024, limits=dataclasses.replace(QUICK, send_timeout_s=0.1)
-    )
+    content = world.seed(path, piece_bytes=512 * 1024, limits=replace(QUICK, send_timeout_s=0.1))
     seeder = world.seeders["seeder"]
     with Asker(seeder.address) as asker:
         frames = [messages.encode_request(n, GetPieces(content, 0, 32)) for n in range(1, 5)]
@@ -268,7 +267,7 @@ def test_who_reads_nothing_takes_nothing_from_other_addresses(
         file.truncate(64 * 1024 * 1024)
     piece = 512 * 1024
     greedy = uplink.SENDING_MAX
-    limits = dataclasses.replace(QUICK, upload_slots_max=greedy)
+    limits = replace(QUICK, upload_slots_max=greedy)
     content = world.seed(path, piece_bytes=piece, limits=limits)
     host, port = dataclasses.astuple(world.seeders["seeder"].address)
     with ExitStack() as stack:

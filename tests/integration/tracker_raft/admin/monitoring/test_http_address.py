@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-import dataclasses
 import socket
+from copy import replace
 from pathlib import Path
 
 import pytest
@@ -18,7 +18,7 @@ from tracker_raft.node.options import http_config, node_config
 def config(http: HttpConfig | None, insecure: bool = False) -> NodeConfig:
     """That of a tracker on loopback, without identity."""
     plain = node_config("n1", Path("n1"), "127.0.0.1:7000", None, (), None, "p2p", insecure)
-    return dataclasses.replace(plain, http=http)
+    return replace(plain, http=http)
 
 
 def test_the_default_follows_from_the_port_for_clients() -> None:

@@ -6,7 +6,7 @@ This tracker lets everybody write every name, so only the hosts refuse anything.
 from __future__ import annotations
 
 from contextlib import ExitStack
-from dataclasses import replace
+from copy import replace
 
 import pytest
 from signing_team import NAME, Team, User

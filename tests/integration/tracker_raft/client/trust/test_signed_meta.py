@@ -1,7 +1,7 @@
 """A host believes the time and the metadata of a version only as its publisher signed them."""
 
 import time
-from dataclasses import replace
+from copy import replace
 
 import pytest
 from waiting import succeeding

@@ -1,6 +1,6 @@
 """Marks tell which files of a version an origin still has."""
 
-from dataclasses import replace
+from copy import replace
 from types import SimpleNamespace
 
 import pytest

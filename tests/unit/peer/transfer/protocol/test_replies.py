@@ -3,8 +3,8 @@ peer by a field that nobody looked at."""
 
 from __future__ import annotations
 
-import dataclasses
 import hashlib
+from copy import replace
 from pathlib import Path
 from typing import Any
 
@@ -32,7 +32,7 @@ HOSTILE: list[Any] = [
 
 def test_a_record_as_the_client_makes_it_is_taken() -> None:
     """Broken if nothing can be fetched: the client gives content ids a type of their own."""
-    record = dataclasses.replace(RECORD, content=ContentId(CONTENT))
+    record = replace(RECORD, content=ContentId(CONTENT))
     assert checked_record(record, "models/a") is record
 
 
@@ -42,7 +42,7 @@ def test_a_record_as_the_client_makes_it_is_taken() -> None:
 )
 def test_every_field_of_a_record_is_checked(field: str, value: Any) -> None:
     """Broken if a field of a record is believed whatever it is."""
-    record = dataclasses.replace(RECORD, **{field: value})
+    record = replace(RECORD, **{field: value})
     if (field, value) == ("size", 0) and value is not False:
         assert checked_record(record, "models/a") is record
         return
@@ -54,7 +54,7 @@ def test_every_field_of_a_record_is_checked(field: str, value: Any) -> None:
 @pytest.mark.parametrize("field", ["peer", "address", "complete", "zone"])
 def test_every_field_of_a_peer_is_checked(field: str, value: Any) -> None:
     """Broken if one odd peer in an answer ends the search for all others."""
-    odd = dataclasses.replace(PEER, **{field: value})
+    odd = replace(PEER, **{field: value})
     fine = [("complete", False), ("zone", "")]
     good = any(field == name and type(value) is type(one) and value == one for name, one in fine)
     assert checked_peers([odd, PEER]) == ([odd, PEER] if good else [PEER])
@@ -78,7 +78,7 @@ def test_a_record_that_was_asked_for_is_taken(asked: str) -> None:
 
 def test_the_name_asked_for_says_where_it_goes(tmp_path: Path) -> None:
     """Broken if a tracker chooses what is replaced."""
-    rogue = dataclasses.replace(RECORD, name="models/..")
+    rogue = replace(RECORD, name="models/..")
     (tmp_path / "d").mkdir()
     for asked in ("models/a", "models/a@v3", "models/a@stable"):
         place = place_for(f"{tmp_path}/d/", asked, rogue, update=True)
@@ -107,7 +107,7 @@ def test_a_rogue_tracker_replaces_nothing_else(tmp_path: Path) -> None:
     (precious / "models").mkdir(parents=True)
     (precious / "thesis.txt").write_text("three years of work")
     for name in ("models/..", "..", "models/../x", "models/b"):
-        client = Rogue(dataclasses.replace(RECORD, name=name))
+        client = Rogue(replace(RECORD, name=name))
         with Peer(client=client) as peer, pytest.raises(Unavailable, match="nothing was fetched"):
             peer.fetch("models/a", f"{precious}/models/", update=True, timeout_s=0.1)
     assert (precious / "thesis.txt").read_text() == "three years of work"

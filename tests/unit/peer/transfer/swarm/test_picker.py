@@ -5,8 +5,8 @@ If a test here fails, a swarm does not trade, a reader waits, or a peer is asked
 
 from __future__ import annotations
 
-import dataclasses
 import random
+from copy import replace
 
 import pytest
 
@@ -49,7 +49,7 @@ def picked(
 
 
 def whoever(**what: object) -> PickerPeer:
-    return dataclasses.replace(ANYBODY, **what)  # type: ignore[arg-type]  # fields of PickerPeer
+    return replace(ANYBODY, **what)  # type: ignore[arg-type]  # fields of PickerPeer
 
 
 def counted(*sets: Ranges, pieces: int = 1000) -> Availability:

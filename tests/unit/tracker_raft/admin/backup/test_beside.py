@@ -1,6 +1,6 @@
 """Which authorities a restore takes when several files match its backup."""
 
-from dataclasses import replace
+from copy import replace
 
 import pytest
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
+from copy import replace
 
 from tracker_raft.admin.monitoring.events import KEPT, ClusterEvents, ClusterView
 

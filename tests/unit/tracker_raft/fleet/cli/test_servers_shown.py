@@ -1,7 +1,7 @@
 """What commands say about soaks, about servers that leave or crash, and about crashing agents."""
 
 import json
-from dataclasses import replace
+from copy import replace
 
 import pytest
 from fleet.played_fleet import run, start

@@ -109,4 +109,4 @@ def test_a_code_that_is_no_word_is_refused(failure, code):
 
 
 def test_a_registration_takes_its_arguments_in_the_released_order():
-    assert RegisterAgent("a", "a", "", 0, 0, 60_000, (), 7).run == 7
+    assert RegisterAgent("a", "a", "", 0, 0, 60_000, (), run=7).run == 7

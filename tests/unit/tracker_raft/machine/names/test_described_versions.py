@@ -1,6 +1,6 @@
 """A version records its time, its publisher and its metadata."""
 
-from dataclasses import replace
+from copy import replace
 
 import pytest
 from fleet.rollout_driver import BARE, Hosts

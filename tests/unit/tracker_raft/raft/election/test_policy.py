@@ -5,7 +5,7 @@ from __future__ import annotations
 import copy
 import itertools
 import random
-from dataclasses import replace
+from copy import replace
 from typing import Any
 
 import pytest

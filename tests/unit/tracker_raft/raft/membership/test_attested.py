@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
+from copy import replace
 
 import pytest
 from members_driver import FOUNDING, HERE, RAFT, config, entry, hello, known, membership, trusted

@@ -1,7 +1,7 @@
 """Which statements prove two histories, and how a directory keeps its own."""
 
 import errno
-from dataclasses import replace
+from copy import replace
 
 import pytest
 from journal_driver import IDENTITY, Memory

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import errno
-from dataclasses import replace
+from copy import replace
 
 import pytest
 from journal_driver import Memory
