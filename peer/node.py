@@ -61,7 +61,7 @@ from tracker_raft.protocol.fields import (
     content_bytes,
     parse_content_hex,
 )
-from tracker_raft.protocol.meta import Meta
+from tracker_raft.protocol.meta import Meta, checked_meta
 from tracker_raft.protocol.records import FileRecord
 from tracker_raft.settings import NO_AGENT, Settings, pieces_of, trackers_meant
 from tracker_raft.support.arguments import Duration, Rate, checked, checked_methods, in_seconds
@@ -353,8 +353,7 @@ class Peer(FleetCalls, OriginCalls):
         if logs:
             raise BadRequest("logs needs watch or live; any other share publishes each file once")
         version = version_meant(self.trackers, name, of_record)
-        if meta:
-            self.trackers.require_meta(meta)
+        checked_meta(meta)
         address = self._service.start().address  # fail before hashing, which takes long
         newest = None if replace else partial(sources.newest_with, self.trackers, name, meta)
         listing, held = sources.listed_beside(
@@ -444,8 +443,7 @@ class Peer(FleetCalls, OriginCalls):
             from peer.files.selection import Selection
             from peer.files.shareable import check_each
             from peer.transfer.announce.publishing import publish_each, shared_by
-        if meta:
-            self.trackers.require_meta(meta)
+        checked_meta(meta)
         address = self._service.start().address
         note_shared(directory)
         listing = list_path(directory, follow_links, Selection(include, exclude))

@@ -5,6 +5,8 @@ Rules
 * The cluster version is a number in the replicated state. Every log begins at 1. It rises by an
   operation in the log, which the leader proposes only while it is linked to every member and the
   software of all members supports the new version.
+* Below :data:`SERVED`, the leader waits for no absent member, and raises the version before it runs
+  any request. So only the replay of an old log meets the older versions.
 * A leader proposes only operations that the current version allows. So a cluster can be upgraded
   one tracker at a time. Until the version rises, each tracker can go back to the previous release.
 * A version above :data:`NEWEST` stops the node, because skipping an entry would make the replicas
@@ -25,6 +27,9 @@ SOFTWARE: Final = "0.11.0"
 OLDEST: Final = 1
 NEWEST: Final = 12
 """This software reads logs and snapshots of cluster versions OLDEST to NEWEST."""
+SERVED: Final = 11
+"""The lowest cluster version at which writes are served. No tracker whose software ends below it is
+linked."""
 SOFTWARE_SINCE: Final = {
     1: "0.1.0",
     2: "0.2.0",
@@ -233,6 +238,10 @@ OWN_RETENTION_SINCE: Final = Features.own_retention.since
 BASES_SINCE: Final = Features.bases.since
 SERVICE_SINCE: Final = Features.serving_hosts.since
 REASONS_SINCE: Final = Features.reasons.since
+
+
+UPGRADE_ALL: Final = "Take a backup, stop all trackers, upgrade them, and start them again"
+"""The remedy for trackers that are older than those of :data:`SERVED`."""
 
 
 def beyond(version: int) -> str:

@@ -15,12 +15,12 @@ from __future__ import annotations
 import re
 import shutil
 import subprocess
+import sys
 import tempfile
 import time
 from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
-from unittest import mock
 
 import click
 
@@ -30,7 +30,6 @@ from bench.harness import measure
 from bench.harness.fleets import OurFleet
 from bench.harness.hosts import PROGRAM
 from peer import Peer
-from peer.transfer.upload import connection
 from tracker_raft.testing.namespaces import why_unavailable
 
 NOTE = "step2000"
@@ -50,23 +49,30 @@ def percent(sent: int, new: Path) -> float:
     return 100 * sent / sum(file.stat().st_size for file in new.iterdir())
 
 
+WITHOUT_DELTAS = """
+from peer.__main__ import main
+from peer.transfer.download.pipeline import DownloadConnection
+
+DownloadConnection._is_base_new = False
+main()
+"""
+"""The command line, but it asks only for whole pieces."""
+
+
 def ours(
     trackers: list[str], old: Path, new: Path, *, keeps_old: bool, deltas: bool
 ) -> dict[str, float]:
     """From a new sender, whose cache is empty."""
-    features = tuple(one for one in connection.FEATURES if deltas or one != "delta")
     copy = new.with_name("copy")
-    with (
-        mock.patch.object(connection, "FEATURES", features),
-        Peer(trackers, identity="none", agent=False) as sender,
-    ):
+    with Peer(trackers, identity="none", agent=False) as sender:
         first = sender.share(old, "model", replace=True)
         if not keeps_old:
             first.close()
         sender.share(new, "model", replace=True)
         settings = ("env", f"P2P_TRACKERS={','.join(trackers)}", "P2P_IDENTITY=none")
         get = ("get", "model", "-o", str(copy), "--update", "--no-agent", "--json")
-        seconds, _ = timed([*settings, *PROGRAM, *get], old, new, copy)
+        program = PROGRAM if deltas else (sys.executable, "-c", WITHOUT_DELTAS)
+        seconds, _ = timed([*settings, *program, *get], old, new, copy)
         return {"percent": percent(sender.bytes_served, new), "seconds": seconds}
 
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import Any
 
-from tracker_raft.client.features import if_supported
 from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.errors import BadRequest, NotFound
 from tracker_raft.origins.client import OriginState
@@ -14,11 +13,8 @@ from tracker_raft.support.output.units import size
 
 
 def bound_names(client: TrackerClient, prefix: str, level: Level) -> list[OriginState]:
-    """Return the names below ``prefix`` that are bound to an origin. Trackers too old to support
-    origins give an empty list."""
-    with if_supported():
-        return [*client.origins(prefix, level=level)]
-    return []
+    """Return the names below ``prefix`` that are bound to an origin."""
+    return [*client.origins(prefix, level=level)]
 
 
 def origin_row(state: OriginState) -> tuple[str, str, str, str, str]:

@@ -33,10 +33,6 @@ def publish_read(
     """
     meta = with_origin(read.meta, origin_note(read.url, read.listing or content_id(read.draft)))
     try:
-        trackers.require_meta(meta)
-    except Refused:  # the trackers are too old
-        meta = read.meta
-    try:
         publish_one(
             trackers,
             service,

@@ -1,15 +1,10 @@
 """A command imports what it needs: most of the time of a small fetch is start-up."""
 
-import dataclasses
 import subprocess
 import sys
 from importlib import import_module
-from pkgutil import walk_packages
 
 import pytest
-
-import peer
-import tracker_raft
 
 pytestmark = pytest.mark.full
 
@@ -50,11 +45,7 @@ def test_a_command_does_not_import_what_it_seldom_needs(command):
     assert imported & set(UNWANTED[command].split()) == set()
 
 
-
-
 def test_the_unwanted_modules_have_these_names():
     """Broken: a module has moved, and the test above no longer looks for it."""
     for name in f"{TRACKER} {SERVICES} {PEER} {NO_FETCH}".split():
         assert import_module(name).__name__ == name
-
-

@@ -9,10 +9,9 @@ import click
 
 from tracker_raft.cli.common import APP
 from tracker_raft.cli.selection import cluster_meant, trackers_option
-from tracker_raft.client.features import if_supported, is_too_old
 from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.client.trust.listing import is_key
-from tracker_raft.errors import BadRequest, NotFound
+from tracker_raft.errors import NotFound
 from tracker_raft.protocol.namespaces import NamespaceRole
 from tracker_raft.protocol.operation import ID_CHARS
 from tracker_raft.protocol.publishers import PublisherList
@@ -94,9 +93,7 @@ def sign_and_show(client: TrackerClient, name: str, **change: Any) -> None:
 def newest_list(client: TrackerClient, name: str) -> PublisherList | None:
     """Return the newest list of publishers of a namespace, unverified, as the trackers have it.
     Never take a key from it that is to be signed."""
-    with if_supported():
-        return next(reversed(client.publisher_lists(name)), None)
-    return None
+    return next(reversed(client.publisher_lists(name)), None)
 
 
 def states_of(listed: PublisherList | None) -> dict[str, str]:
@@ -139,12 +136,7 @@ def after_grant(
     if listed is None and not _may_begin(client, name, {own, key}):
         return
     change = {"owners" if role == NamespaceRole.OWNER else "publishers": [user]}
-    try:
-        sign_and_show(client, name, signed_by=signed_by, **change)
-    except BadRequest as error:
-        if not is_too_old(error):
-            raise
-        _warn(f"the role is given, but hosts do not learn of it: {error}")
+    sign_and_show(client, name, signed_by=signed_by, **change)
 
 
 def _may_begin(client: TrackerClient, name: str, keys: set[str]) -> bool:
@@ -156,11 +148,7 @@ def _may_begin(client: TrackerClient, name: str, keys: set[str]) -> bool:
             f"hosts do not learn of this key until an owner runs '{APP} namespace sign {name} KEY'"
         )
         return False
-    others = None
-    with if_supported():
-        others = {key: why for key, why in client.unlisted_keys(name).items() if key not in keys}
-    if others is None:
-        return False
+    others = {key: why for key, why in client.unlisted_keys(name).items() if key not in keys}
     if others:
         shown = "; ".join(f"{key[:ID_CHARS]} {why}" for key, why in others.items())
         _warn(

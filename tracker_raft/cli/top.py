@@ -92,10 +92,7 @@ def _lost(reason: str, columns: int, rows: int) -> Iterable[Line]:
 
 def frame(stats: Stats, rate: float | None, columns: int, rows: int) -> list[Line]:
     """Return the lines of ``top`` for a screen of this size. ``rate`` is the log entries per
-    second, or None if that is unknown. Pure.
-
-    Trackers of earlier releases lack the fields for switches.
-    """
+    second, or None if that is unknown. Pure."""
     now = "" if rate is None else f", {rate:,.0f} log entries/s"
     source = Line(f"{stats['cluster']}, as seen by {stats['node']}{now}", "dim")
     head = [source, *_summary(stats, columns, rows), Line("")]

@@ -24,7 +24,6 @@ Modules, in reading order
 The other modules judge replies and arguments for those methods and for commands:
 
 * :mod:`.unserved` finds the contents that no peer has whole.
-* :mod:`.features` says whether the trackers are new enough for a call.
 * :mod:`.references` reads a version from text, a record or a result, and recognises ``NAME:TAG``
   where ``NAME@TAG`` is meant.
 """

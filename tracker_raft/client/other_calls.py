@@ -11,8 +11,7 @@ from typing import TYPE_CHECKING, Final
 from tracker_raft.support.late_members import late_members
 
 MEMBERS: Final = {
-    "client.calls.publishing.PublishingCalls": "_keeps_meta require_meta publish "
-    "_rest_after_check _publish publish_many",
+    "client.calls.publishing.PublishingCalls": "publish _publish publish_many",
     "client.calls.membership.MemberCalls": "members add_node remove_node replace_node",
     "client.calls.retention.RetentionCalls": "versions tag _tag untag retention set_retention",
     "client.calls.invitations.InvitingCalls": "invite invitations",
@@ -30,7 +29,7 @@ MEMBERS: Final = {
     "origins.client.OriginCalls": "bind_origin unbind_origin origins bind_hash origin claim_part "
     "describe_origin report_part release_part",
     "fleet.client.calls.placements.PlacementCalls": "_assigned place _bind_to_mirrors "
-    "_require_turns unplace placements agents rollout wait_for_rollout report_agent assignments "
+    "unplace placements agents rollout wait_for_rollout report_agent assignments "
     "_described",
     "fleet.client.calls.turns.TurnCalls": "report_turn report_running retry_rollout switches",
     "fleet.client.calls.copies.CopyCalls": "keep copies missing_copies drain draining _needed "

@@ -66,7 +66,6 @@ from tracker_raft.identity.tickets import Tickets
 from tracker_raft.protocol.changes import place_of
 from tracker_raft.protocol.fields import content_bytes
 from tracker_raft.protocol.files import List, Lookup
-from tracker_raft.protocol.name_patterns import NamePattern
 from tracker_raft.protocol.operation import Level, Operation
 from tracker_raft.protocol.records import FileRecord
 from tracker_raft.protocol.trackers import ReadStats, Status
@@ -182,7 +181,7 @@ class _Signer:
     },
     # Peers make the first calls, to serve, to push and to read origins. Agents make the others.
     internal="join join_many complete leave renew invite invitations tickets lookup_at "
-    "require_meta check_push stage renew_stage commit_stage finish_stage abort_stage "
+    "check_push stage renew_stage commit_stage finish_stage abort_stage "
     "origin bind_hash claim_part describe_origin report_part release_part "
     "assignments report_agent report_turn report_running "
     "held_copies report_copies report_failures release_copies",
@@ -464,10 +463,8 @@ class TrackerClient(SwarmCalls, OtherCalls):
         check_prefix(prefix)
         call = partial(self.call, level=level, deadline_s=deadline_s)
         make = partial(List, prefix, limit=FILES_PAGE, match=match or "")
-        pattern = NamePattern(make().match) if match else None  # the operation checks the text
         for _, page in pages(call, make, "files", FileRecord, lambda one: (one.name,), name_cursor):
-            # Any page may come from an older tracker, which ignores the pattern.
-            yield from (one for one in page if pattern.matches(one.name)) if pattern else page
+            yield from page
 
     def remove(
         self, name: Reference, *, expected: int | None = None, deadline_s: Duration | None = None
@@ -594,8 +591,7 @@ class TrackerClient(SwarmCalls, OtherCalls):
 
     def stats(self, *, deadline_s: Duration | None = None) -> dict[str, Any]:
         """Return statistics on all trackers, the busiest files and who lacks them, as one tracker
-        sees them. ``docs/internals/stats.md`` lists the fields. Raises
-        :class:`~tracker_raft.errors.UnknownOperation` if that tracker is older than 0.2.0."""
+        sees them. ``docs/internals/stats.md`` lists the fields."""
         operation = ReadStats()
         reply = self.call(operation, deadline_s=deadline_s)
         return read_key(operation, reply, "json", lambda text: dict(json.loads(text)))

@@ -129,7 +129,6 @@ class OriginCalls:
     """The methods of :class:`~tracker_raft.TrackerClient` for origins."""
 
     call: Callable[..., Reply]
-    _rest_after_check: Callable[..., float]
 
     def bind_origin(
         self,
@@ -175,8 +174,6 @@ class OriginCalls:
         text = meta_text(given_meta(meta))
         operation = BindOrigin(name, url, digest, readers, in_bytes_s(bytes_s), text)
         operation.check_request()  # credentials are not even sent
-        if text:
-            deadline_s = self._rest_after_check(meta, deadline_s)
         reply = self.call(operation, deadline_s=deadline_s)
         return read_key(operation, reply, "created", bool)
 

@@ -10,7 +10,6 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from typing import Final
 
-from tracker_raft.client.features import if_supported
 from tracker_raft.client.results import KeyState
 from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.errors import BadRequest, NotFound, Unsupported
@@ -99,7 +98,7 @@ def drop_if_unused(client: TrackerClient, ended: str) -> None:
 
 
 def _is_admitted(client: TrackerClient, line: str) -> bool:
-    with suppress(NotFound), if_supported():
+    with suppress(NotFound):
         return any(one.key == line for one in client.namespace_members(MIRROR_NAMESPACE))
     return False
 

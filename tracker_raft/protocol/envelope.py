@@ -7,13 +7,12 @@ read; ``deadline_ms`` of both. Each function returns a valid value or raises
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Final
 
 from tracker_raft.config import PROTOCOL_VERSION
 from tracker_raft.errors import BadRequest, Unsupported
 from tracker_raft.protocol.fields import check_int
 from tracker_raft.protocol.operation import Level
-from tracker_raft.protocol.operation_list import BY_NAME
 from tracker_raft.protocol.wire import Message
 from tracker_raft.support.checks import INTEGER_MAX, LABEL_BYTES_MAX, brief, check_text
 
@@ -22,6 +21,8 @@ FIELDS: Final = ("session", "seq", "low", "secret", "level", "seen", "deadline_m
 where it has a meaning."""
 FEATURES_MAX: Final = 32
 """The most features that a client may list in its hello."""
+WIDE_TAGS: Final = "wide_tags"
+"""A feature that every client from release 0.4.0 on lists. Older ones cannot read all tags."""
 _LEVELS: Final = {level.value: level for level in Level}
 
 
@@ -61,7 +62,7 @@ def level_of(message: Message) -> Level:
 
 def check_hello(message: Message) -> None:
     """Check the first message of a client. Raises :class:`BadRequest` if it is no valid hello, or
-    :class:`Unsupported` for another version of the protocol."""
+    :class:`Unsupported` for another version of the protocol, or a client that is too old."""
     if message.get("op") != "hello":
         raise BadRequest(f"first operation is {brief(message.get('op'))}, expected 'hello'")
     protocol = message.get("protocol")
@@ -74,6 +75,11 @@ def check_hello(message: Message) -> None:
         )
     for feature in features:  # unknown ones are ignored
         check_text("feature", feature, LABEL_BYTES_MAX)
+    if "features" in message and WIDE_TAGS not in features and "release" not in message:
+        raise Unsupported(
+            "this client is too old for the trackers; upgrade it. A client of your own states its "
+            "'release' in the hello"
+        )
 
 
 def request_id(session: int, seq: int) -> str:
@@ -88,14 +94,3 @@ def request_of(message: Message) -> str:
     if type(session) is int and type(seq) is int:
         return request_id(session, seq)
     return str(message.get("id"))
-
-
-def ids_of(message: Message) -> dict[str, Any]:
-    """The fields that identify a request in a log; safe for malformed requests."""
-    ids: dict[str, Any] = {"request": request_of(message)}
-    op = message.get("op")
-    ids["op"] = op if type(op) is str and op in BY_NAME else brief(op)
-    for key in ("session", "seq"):
-        value = message.get(key)
-        ids[key] = value if value is None or type(value) is int else brief(value)
-    return ids

@@ -12,9 +12,8 @@ import re
 from collections.abc import Iterable, Mapping
 from typing import Any, Final, NoReturn, TypeAlias
 
-from tracker_raft.errors import BadRequest, Unsupported
+from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.fields import brief, check_text
-from tracker_raft.versions import META_SINCE, SOFTWARE_SINCE
 
 Meta: TypeAlias = Mapping[str, str | int | float | bool]
 """Metadata as a caller gives it. Each value is stored as text."""
@@ -145,14 +144,6 @@ def check_meta_text(text: object) -> None:
         raise BadRequest(f"meta is {brief(text)}, expected text of {META_BYTES_MAX} bytes at most")
     if text and meta_text(meta_of_pairs(text.split("\n"))) != text:
         raise BadRequest(f"meta is {brief(text)}, expected lines that are sorted by key")
-
-
-def meta_unsupported() -> Unsupported:
-    """Return the refusal of metadata by a cluster whose version is too low."""
-    return Unsupported(
-        f"metadata needs cluster version {META_SINCE}; nothing was published. Upgrade all trackers "
-        f"to release {SOFTWARE_SINCE[META_SINCE]} or later, or omit the metadata"
-    )
 
 
 def _check_keys(keys: Iterable[object]) -> None:

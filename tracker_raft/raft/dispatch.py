@@ -40,7 +40,6 @@ REQUIRED = {
     "snapshot_offer": LEADER,
     "snapshot_part": LEADER,
     "answered": LEADER,
-    "forwarded": LEADER,
     "read_at": LEADER,
     "probe": LEADER,
     "request_vote": CANDIDATE,
@@ -51,7 +50,7 @@ campaign, as far as this node can tell. Other messages are taken from every link
 voters raise the term here, or are counted."""
 UNSYNCED_MAX = 100_000
 """A follower takes no more entries into memory while this many wait for its disk."""
-OPERATIONS = frozenset({"forward", "answered", "forwarded", "read", "read_at", "probed"})
+OPERATIONS = frozenset({"forward", "answered", "read", "read_at", "probed"})
 """The types of messages about operations and reads, after which the log may advance."""
 SILENT = frozenset({"append_entries", "next_node_idx", "alive", "state", "probe"})
 """The types of messages that are handled, and perhaps answered, on arrival. They need no step of

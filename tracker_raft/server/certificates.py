@@ -30,7 +30,6 @@ from tracker_raft.protocol.operation import Level, Operation
 from tracker_raft.raft.proposals.pending import NOWHERE, Position, Reply, ReplyCallback, opened
 from tracker_raft.raft.replica import Replica
 from tracker_raft.support.system import real_time
-from tracker_raft.versions import KEYS_REMEMBERED_SINCE
 
 if TYPE_CHECKING:
     from tracker_raft.identity.issuer import Issuer
@@ -170,7 +169,7 @@ class Certificates:
             if known is None and owner is not None:  # its certificate was made beside the log
                 known = str(owner.role), owner.name
             if known is None:
-                if machine.version >= KEYS_REMEMBERED_SINCE and not machine.is_revoked(key):
+                if not machine.is_revoked(key):
                     raise Forbidden(f"key {key[:16]} {LAPSED}, or never joined; {NOTHING_ISSUED}")
                 raise Forbidden(f"key {key[:16]} is revoked, or never joined; {NOTHING_ISSUED}")
             role, name = known

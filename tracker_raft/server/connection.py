@@ -27,14 +27,15 @@ from typing import Any, Protocol
 from tracker_raft.config import PROTOCOL_VERSION, Address, WireLimits
 from tracker_raft.errors import BY_CODE, Forbidden, NoLeader, P2PError, TooLarge
 from tracker_raft.identity.principal import Principal
-from tracker_raft.protocol import founding, operation_list, wide_tags, wire
+from tracker_raft.protocol import founding, operation_list, wire
 from tracker_raft.protocol.access import Actor
-from tracker_raft.protocol.envelope import check_hello, ids_of, number_of, request_of
+from tracker_raft.protocol.envelope import check_hello, number_of, request_of
 from tracker_raft.protocol.fields import INTEGER_MAX, check_int
 from tracker_raft.raft.proposals.pending import NOWHERE, Position, Reply, ReplyCallback, opened
 from tracker_raft.server.buffers import LINGER_S, UNREAD_BYTES, Buffers
 from tracker_raft.server.time_slices import MANY_WAITING, RoundBudget, Share
 from tracker_raft.support.boundary import Boundary
+from tracker_raft.support.checks import brief
 from tracker_raft.support.net.admission import ConnectionSlot
 from tracker_raft.support.net.own_addresses import says_loopback
 from tracker_raft.support.output.rare_log import RareLog
@@ -142,7 +143,6 @@ class ClientConnection(asyncio.BufferedProtocol):
         "_incoming",
         "_is_stranger",
         "_jobs",
-        "_knows_wide_tags",
         "_logged_refusal",
         "_logs_requests",
         "_most",
@@ -209,7 +209,6 @@ class ClientConnection(asyncio.BufferedProtocol):
         """The id of the founding that the client knows, or 0."""
         self.has_founding = False
         """Whether this tracker's founding is known to suit the client."""
-        self._knows_wide_tags = False
         self._is_stranger = False
         self._logged_refusal = b""
         self.proven: dict[int, None] = {}  # request sessions that it may use (owners.py)
@@ -480,7 +479,7 @@ class ClientConnection(asyncio.BufferedProtocol):
 
     def _log_request(self, message: wire.Message) -> None:
         """Log a request with the ids that identify it on all trackers."""
-        ids = {"client": self.remote, **ids_of(message)}
+        ids = {"client": self.remote, **_ids_of(message)}
         log.debug("client %s: request %s: %s", *[*ids.values()][:3], extra=ids)
 
     def _greet(self, number: int, message: wire.Message) -> None:
@@ -490,7 +489,6 @@ class ClientConnection(asyncio.BufferedProtocol):
         self.greeted, self._greeted_s = True, self.read_s
         self._is_stranger = self.server.is_stranger(self)
         self._wants_members = not self._is_stranger and wire.has_feature(message, MEMBERS_FEATURE)
-        self._knows_wide_tags = wire.has_feature(message, wide_tags.FEATURE)
         self._decoder.frame_bytes_max = self.server.limits.client_frame_bytes_max
         ok = {"protocol": PROTOCOL_VERSION} if self._is_stranger else self.server.hello()
         self._sent_members = self.server.members_index() if ok.get("trackers", True) else -1
@@ -571,8 +569,6 @@ class ClientConnection(asyncio.BufferedProtocol):
         """Queue one frame."""
         if self._transport is None or self._transport.is_closing():
             return
-        if not self._knows_wide_tags and wide_tags.may_have_wide_tags(body):
-            body = wire.pack(wide_tags.for_older_client(wire.decode_body(body)))
         limit = self.server.limits.client_frame_bytes_max
         try:
             frame = wire.frame(body, limit)
@@ -647,3 +643,14 @@ class ClientConnection(asyncio.BufferedProtocol):
 
     def __repr__(self) -> str:
         return f"<ClientConnection {self.remote} in_flight={self.in_flight}>"
+
+
+def _ids_of(message: wire.Message) -> dict[str, Any]:
+    """The fields that identify a request in a log; safe for malformed requests."""
+    ids: dict[str, Any] = {"request": request_of(message)}
+    op = message.get("op")
+    ids["op"] = op if type(op) is str and op in operation_list.BY_NAME else brief(op)
+    for key in ("session", "seq"):
+        value = message.get(key)
+        ids[key] = value if value is None or type(value) is int else brief(value)
+    return ids

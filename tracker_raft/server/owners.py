@@ -28,7 +28,6 @@ from tracker_raft.protocol.wire import Message
 from tracker_raft.raft.replica import Replica
 from tracker_raft.support.bounded import put_newest
 from tracker_raft.support.checks import brief
-from tracker_raft.versions import SESSIONS_GUARDED
 
 PROVEN_MAX: Final = 1_024
 """The most sessions that a connection remembers as verified. When an older one is dropped, its
@@ -91,7 +90,7 @@ def _judge(
     known: bytes, machine: TrackerMachine, session: int, user: User
 ) -> SessionExpired | None:
     proven, secret, key = user
-    if machine.version >= SESSIONS_GUARDED and machine.session_key(session) != key:
+    if machine.session_key(session) != key:
         return SessionExpired(
             f"request session {session} belongs to another certificate; nothing was run. Each "
             f"client must open its own session"

@@ -27,13 +27,12 @@ from tracker_raft.errors import (
     P2PError,
     ShuttingDown,
     Unavailable,
-    Unsupported,
 )
 from tracker_raft.identity import rights
 from tracker_raft.identity.tickets import TicketSigner
 from tracker_raft.protocol import operation_list
 from tracker_raft.protocol.access import Actor
-from tracker_raft.protocol.entries import ROWS_SINCE, pack_operation, pack_publish
+from tracker_raft.protocol.entries import pack_operation, pack_publish
 from tracker_raft.protocol.envelope import level_of, numbered, request_of
 from tracker_raft.protocol.fields import check_int
 from tracker_raft.protocol.files import (
@@ -44,18 +43,16 @@ from tracker_raft.protocol.files import (
     conditions_unsupported,
     publish_row,
 )
-from tracker_raft.protocol.meta import META_FIELDS, meta_unsupported
+from tracker_raft.protocol.meta import META_FIELDS
 from tracker_raft.protocol.operation import Level, Operation, names_written
 from tracker_raft.protocol.sessions import CloseSession, OpenSession
 from tracker_raft.protocol.signatures import (
-    SIGNED_FIELDS,
     TIMED_FIELDS,
     check_signature,
     check_time,
 )
 from tracker_raft.protocol.swarm import Invitations, Invite, Join, JoinMany, Peers, Renew
 from tracker_raft.protocol.trackers import Ping
-from tracker_raft.protocol.wide_tags import check_tags_allowed
 from tracker_raft.protocol.write_queue import QueueJob, QueueWrite
 from tracker_raft.raft.proposals.admission import RETRY_MAX_S
 from tracker_raft.raft.proposals.pending import (
@@ -74,7 +71,7 @@ from tracker_raft.server.loopback_peers import reachable
 from tracker_raft.server.own_signatures import check_signer
 from tracker_raft.server.owners import User, admit, check_secret
 from tracker_raft.server.peer_polls import PollCallback
-from tracker_raft.server.services import AgentService, ClientRequest, Handler, Services
+from tracker_raft.server.services import ClientRequest, Handler, Services
 from tracker_raft.server.time_slices import RoundBudget
 from tracker_raft.server.watches import Watches
 from tracker_raft.server.write_queues import JOB_HOLD_S, WriteQueues
@@ -84,11 +81,7 @@ from tracker_raft.support.net import own_addresses
 from tracker_raft.support.net.budgets import Budget, RequestRates, SessionShares, SwarmShares
 from tracker_raft.support.system import real_time as time
 from tracker_raft.versions import (
-    META_SINCE,
-    NEWEST,
-    RELEASES_SINCE,
-    SIGNED_SINCE,
-    SOFTWARE_SINCE,
+    SERVED,
     Features,
 )
 
@@ -116,33 +109,23 @@ AdminCallback = Callable[[Operation, float, ReplyCallback, ClientConnection], No
 """Runs an administrative operation by a deadline."""
 
 
-def _check_fields_allowed(operation: Operation, version: int, agents: AgentService) -> None:
-    """Raise :class:`Unsupported` if trackers of a cluster at ``version`` may misread a field of
-    ``operation``."""
-    agents.check_labels(operation, version)
-    check_tags_allowed(operation, version)
-    if version < META_SINCE and any(getattr(operation, key, None) for key in META_FIELDS):
-        raise meta_unsupported()
-    if version < RELEASES_SINCE and any(getattr(operation, key, None) for key in UNDO_FIELDS):
-        raise Unsupported(
-            f"the cluster is at version {version}, the conditions of an undo need "
-            f"{RELEASES_SINCE}; it rises when all trackers run release "
-            f"{SOFTWARE_SINCE[RELEASES_SINCE]} or later. Nothing was done"
+def _too_early(operation: Operation, version: int) -> P2PError | None:
+    """Return the refusal of a write whose fields a cluster at ``version`` might ignore."""
+    if version < SERVED:  # a leader of 0.10.0 waits for an absent member, or an older one
+        return Unavailable(
+            f"the cluster is at version {version}, and writes need {SERVED}; not run. Upgrade its "
+            f"leader"
         )
     if version < Features.conditions.since and getattr(operation, "expected_content", None):
-        raise conditions_unsupported()
-    agents.check_fields(operation, version)
+        return conditions_unsupported()
+    return None
 
 
-def _needs_more_than(
-    version: int, operation: Operation, message: Mapping[str, Any], agents: AgentService
-) -> bool:
-    """Whether a cluster at ``version`` refuses a field of this write, or drops its signatures."""
-    try:
-        _check_fields_allowed(operation, version, agents)
-    except Unsupported:
-        return True
-    return version < SIGNED_SINCE and any(map(message.get, SIGNED_FIELDS))
+def _check_times(fields: Mapping[str, Any]) -> None:
+    """Raise :class:`BadRequest` for a signature from the future."""
+    for key in TIMED_FIELDS:
+        if key in fields:
+            check_time(fields[key], time.time_ns() // 1_000_000)
 
 
 class Requests:
@@ -313,39 +296,35 @@ class Requests:
 
     def _publish(self, request: ClientRequest) -> None:
         """Submit a publish by a faster path than :meth:`write`, because most operations are
-        publishes. It builds no object, and logs an array once all trackers support that."""
-        version = self.replica.machine.version
-        if (
-            version < ROWS_SINCE
-            or (version < SIGNED_SINCE and request.message.get("signature"))
-            or not request.message.keys().isdisjoint(_BEYOND_ROW)
-        ):
+        publishes. It builds no object, and logs an array."""
+        message = request.message
+        if self.replica.machine.version < SERVED or not message.keys().isdisjoint(_BEYOND_ROW):
             self.write(request)
             return
-        row, signature = publish_row(request.message), b""
-        if request.message.get("signature", b"") != b"":
-            check_signature("signature", request.message["signature"])
-            signature = self._with_signatures(request.message).get("signature", b"")
+        row, signature = publish_row(message), message.get("signature", b"")
+        if signature != b"":
+            check_signature("signature", signature)
+            _check_times(message)
         deadline_s = self.deadline_s(request)
-        numbers = numbered(request.message)
+        numbers = numbered(message)
         packed = pack_publish(*numbers, row, signature)
         self._submit(request, numbers[0], packed, deadline_s, row[:1])
 
     def write(self, request: ClientRequest) -> None:
         """Parse a write, and submit it to the log.
 
-        If the cluster version seems too low for the write, a linearizable read confirms that first.
-        A tracker that has just started may not have applied the entry that raised the version.
+        A tracker that lags may not know yet that the cluster version has risen. So it catches up
+        before it refuses a write for that version.
         """
-        message = request.message
-        operation, version = operation_list.parse(message), self.replica.machine.version
-        if version >= NEWEST or not _needs_more_than(version, operation, message, self._agents):
+        operation = operation_list.parse(request.message)
+        if _too_early(operation, self.replica.machine.version) is None:
             self._write_parsed(request, operation)
         else:
             self.when_current(request, partial(self._write_if_allowed, request, operation))
 
     def _write_if_allowed(self, request: ClientRequest, operation: Operation) -> None:
-        _check_fields_allowed(operation, self.replica.machine.version, self._agents)
+        if refusal := _too_early(operation, self.replica.machine.version):
+            raise refusal
         self._write_parsed(request, operation)
 
     def _write_parsed(self, request: ClientRequest, operation: Operation) -> None:
@@ -363,19 +342,10 @@ class Requests:
             operation = self._admitted_joins(operation, request.connection)
             request = request._replace(answer=partial(self._joined, request.answer))
         operation = self._agents.as_logged(operation, request.connection)
-        packed = pack_operation(*numbers, self._with_signatures(operation.to_wire()))
+        _check_times(fields := operation.to_wire())
+        packed = pack_operation(*numbers, fields)
         names = names_written(operation)
         self._submit(request, numbers[0], packed, deadline_s, names)
-
-    def _with_signatures(self, fields: Mapping[str, Any]) -> Mapping[str, Any]:
-        """Return an operation's fields as they are logged, which is without signatures while older
-        releases read the log. Raises :class:`BadRequest` for a signature from the future."""
-        if self.replica.machine.version < SIGNED_SINCE:
-            return {key: value for key, value in fields.items() if key not in SIGNED_FIELDS}
-        for key in TIMED_FIELDS:
-            if key in fields:
-                check_time(fields[key], time.time_ns() // 1_000_000)
-        return fields
 
     def _submit(
         self,

@@ -20,7 +20,8 @@ from tracker_raft.identity.credentials import Trust
 from tracker_raft.identity.principal import Principal
 from tracker_raft.identity.protection import Protection
 from tracker_raft.identity.tickets import TicketSigner
-from tracker_raft.protocol import wide_tags, wire
+from tracker_raft.protocol import wire
+from tracker_raft.protocol.envelope import WIDE_TAGS
 from tracker_raft.protocol.founding import Founding
 from tracker_raft.raft.proposals.pending import ReplyCallback
 from tracker_raft.raft.replica import Replica
@@ -38,9 +39,10 @@ from tracker_raft.support.net.local_users import for_other_user
 from tracker_raft.support.output.rare_log import RareLog
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system import tasks
+from tracker_raft.versions import SOFTWARE
 
 RENEW_PERIOD_S = 1.0
-FEATURES: tuple[str, ...] = (MEMBERS_FEATURE, wide_tags.FEATURE)
+FEATURES: tuple[str, ...] = (MEMBERS_FEATURE, WIDE_TAGS)
 NOTIFIED_PER_ITERATION = 200
 """The number of connections that are notified of new members in one iteration of the event loop."""
 CHECKED_PER_ITERATION = 1000
@@ -182,6 +184,7 @@ class Server:
     def hello(self) -> dict[str, Any]:
         said = {
             "protocol": PROTOCOL_VERSION,
+            "release": SOFTWARE,
             "features": list(FEATURES),
             "node": self.config.node,
             "cluster": self.config.cluster,

@@ -50,12 +50,6 @@ class AgentService(Service, Protocol):
     def with_extras(self, read: Operation, body: dict[str, Any]) -> dict[str, Any]:
         """Return the state machine's reply to ``read`` with what only clients need."""
 
-    def check_labels(self, operation: Operation, version: int) -> None:
-        """Raise :class:`Unsupported` if a cluster at ``version`` may misread a write's labels."""
-
-    def check_fields(self, operation: Operation, version: int) -> None:
-        """Do the same for the other fields of the fleet's writes."""
-
     def as_logged(self, operation: Operation, connection: ClientConnection) -> Operation:
         """Return a write as it goes into the log. Only those of agents may change."""
 

@@ -8,7 +8,7 @@ from itertools import count
 from types import TracebackType
 from typing import Any, Self
 
-from tracker_raft.client.features import CONDITIONS_FEATURE, supports
+from tracker_raft.client.calls.conditions import checks_conditions
 from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.cluster.local import Cluster
@@ -132,7 +132,7 @@ class Workload:
         self._watcher = threading.Thread(target=self._guarded, args=(self._watch,), name="watcher")
         self._client = TrackerClient(self._endpoints)
         self._changes = self._client.watch(self._prefix, deadline_s=2 * DEADLINE_S)
-        self._record.seen.continues_numbers = supports(self._client, CONDITIONS_FEATURE)
+        self._record.seen.continues_numbers = checks_conditions(self._client)
         own = self._client.identity
         self._peer_suffix = "" if own is None else own.principal.peer_suffix
         self._reminder = until_entered("Workload")

@@ -14,16 +14,12 @@ from peer.fleet.store.disk import DISK, Disk
 from peer.fleet.store.local.holder import HOLDER_NAME, holders_of
 from peer.fleet.store.store import ContentStore
 from peer.trackers import Trackers
-from peer.transfer.announce.other_seeders import PEERS_ASKED
-from tracker_raft.client.features import if_supported
 from tracker_raft.errors import (
     LocalError,
     NotFound,
 )
 from tracker_raft.fleet.client.staying import Staying, staying_on, worths_on
-from tracker_raft.fleet.protocol.agents import AgentState
 from tracker_raft.protocol.reasons import Worth, in_order
-from tracker_raft.protocol.records import FileRecord
 
 FORMER_S: Final = 2 * LEASE_S
 """How long the trackers may still count a store's copies under its former peer id too."""
@@ -74,7 +70,7 @@ class TrackerGuard:
         return [o._replace(reasons=in_order([*own.get(o.content, ()), *o.reasons])) for o in found]
 
     def needed(self, *, with_surplus: bool = False) -> Collection[bytes]:
-        with if_supported(), suppress(NotFound):
+        with suppress(NotFound):
             return self._trackers.held_copies(
                 self._peer,
                 room_for=self._room_for,
@@ -84,9 +80,7 @@ class TrackerGuard:
         return ()
 
     def worths(self, contents: Sequence[bytes]) -> Mapping[bytes, Worth]:
-        with if_supported():
-            return dict(worths_on(self._trackers, self._peer, contents, self._room_for, CALL_S))
-        return {}
+        return dict(worths_on(self._trackers, self._peer, contents, self._room_for, CALL_S))
 
     def release(
         self,
@@ -95,16 +89,14 @@ class TrackerGuard:
         only_duplicates: bool = False,
         with_surplus: bool = False,
     ) -> Collection[bytes]:
-        with if_supported():
-            return self._counted_twice().intersection(contents) or self._trackers.release_copies(
-                self._peer,
-                contents,
-                room_for=self._room_for,
-                last_resort=self._asks_for_surplus(with_surplus),
-                only_duplicates=only_duplicates,
-                deadline_s=CALL_S,
-            )
-        return [content for content in contents if self._seems_needed(content)]
+        return self._counted_twice().intersection(contents) or self._trackers.release_copies(
+            self._peer,
+            contents,
+            room_for=self._room_for,
+            last_resort=self._asks_for_surplus(with_surplus),
+            only_duplicates=only_duplicates,
+            deadline_s=CALL_S,
+        )
 
     def _asks_for_surplus(self, with_surplus: bool) -> bool:
         """Surplus copies give way only to a content that the trackers are told of."""
@@ -118,31 +110,3 @@ class TrackerGuard:
             return self._trackers.held_copies(former[0], deadline_s=CALL_S).contents
         except NotFound:
             return frozenset()
-
-    def _seems_needed(self, content: bytes) -> bool:
-        """Estimate whether the cluster needs this host's copy of ``content``.
-
-        Before cluster version 4 no log entry decides. Of the agents that have a tagged or placed
-        version, the one with the lowest id keeps it, so two cannot leave it to each other.
-        """
-        try:
-            records = self._trackers.lookup_all(content, deadline_s=CALL_S)
-            if not any(map(self._is_tagged_or_placed, records)):
-                return False
-        except NotFound:
-            return False
-        swarm = self._trackers.peers(content, limit=PEERS_ASKED, deadline_s=CALL_S).peers
-        lower = {one.peer for one in swarm if one.complete and one.peer < self._peer}
-        lower.difference_update(holders_of(self._directory, self._disk))
-        agents = self._trackers.agents(deadline_s=CALL_S) if lower else ()
-        return not any(one.peer in lower and one.state is AgentState.LIVE for one in agents)
-
-    def _is_tagged_or_placed(self, record: FileRecord) -> bool:
-        kept = self._trackers.versions(record.name, deadline_s=CALL_S)
-        if any(record.version == version for one in kept for _, version in one.tags):
-            return True
-        references = [f"{record.name}@v{record.version}"]
-        if record.version == max(one.version for one in kept):
-            references.append(record.name)
-        placed = self._trackers.placements(record.name, deadline_s=CALL_S)
-        return any(one.name in references for one in placed)

@@ -17,7 +17,6 @@ from typing import Final
 from peer.fleet.agent.reports import codes_of, failures_of, in_turn
 from peer.tasks import Scope, interrupted_by
 from peer.trackers import Trackers
-from tracker_raft.client.features import if_supported, is_too_old
 from tracker_raft.client.transport.outages import NO_ANSWER, Trouble, reporting_outages
 from tracker_raft.errors import (
     Forbidden,
@@ -246,19 +245,12 @@ class Heartbeat:
         losses = self._losses
         sent = in_turn(reports, {} if self._listed else self._sent_s, REPORTS_MAX)
         run = 0 if now_s + 2 * CALL_S < self._registered_until_s else self._run
-        try:
-            self._send(LEASE_S, sent, run, CALL_S)
-        except P2PError as error:
-            if not (run and is_too_old(error)):
-                raise
-            self._registered_until_s = 0.0  # before cluster version 4
-            self._send(LEASE_S, sent, 0, CALL_S)
-        else:
-            with self._lock:
-                if run or losses == self._losses:
-                    self._registered_until_s = now_s + LEASE_S
-            if run:  # the list may have gone with a lease
-                self._listed = dict.fromkeys(self._listed, "")
+        self._send(LEASE_S, sent, run, CALL_S)
+        with self._lock:
+            if run or losses == self._losses:
+                self._registered_until_s = now_s + LEASE_S
+        if run:  # the list may have gone with a lease
+            self._listed = dict.fromkeys(self._listed, "")
         failed = {one.content for one in failures_of(reports)}
         self._sent_s |= {one.content: now_s for one in sent}
         self._sent_s = {one: at_s for one, at_s in self._sent_s.items() if one in failed}
@@ -266,14 +258,14 @@ class Heartbeat:
 
     def _list_failures(self, reports: Sequence[AgentReport], sent: Sequence[AgentReport]) -> bool:
         """Report the failures that did not fit into the heartbeat. Return False if the trackers
-        take no such list, as before cluster version 5. The failures then take turns in the
+        do not know this agent yet. The failures then take turns in the
         heartbeats."""
         rest = [one for one in failures_of(reports) if one not in sent][:FAILURES_MAX]
         if (wanted := {one.content: one.message for one in rest}) == self._listed:
             return True
         # If the outcome stays unknown, the next list is sent whatever it has.
         self._listed = dict.fromkeys(self._listed | wanted, "")
-        with if_supported(), suppress(NotFound):
+        with suppress(NotFound):
             self._trackers.report_failures(
                 self._peer, wanted, codes=codes_of(rest), deadline_s=CALL_S
             )

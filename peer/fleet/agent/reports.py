@@ -27,7 +27,8 @@ _NOT_PRINTABLE: Final = re.compile(r"[\x00-\x1f\x7f-\x9f\ud800-\udfff]")
 
 
 class FailureReport(AgentReport):
-    """The report of a failure. Its code is no field of the tuple, which older trackers read."""
+    """The report of a failure. Its code is no field of the tuple, because it travels in a list of
+    its own."""
 
     code = FailureCode.OTHER
 

@@ -18,7 +18,6 @@ import itertools
 import logging
 from collections.abc import Callable
 from contextlib import suppress
-from functools import partial
 from typing import Final
 
 from peer.fleet.agent.heartbeat import CALL_S, Heartbeat
@@ -45,7 +44,6 @@ from peer.fleet.store.local.journal import Entry, Journal, Phase
 from peer.tasks import Cancel, Scope
 from peer.tasks.scope import Closing
 from peer.trackers import Trackers
-from tracker_raft.client.features import if_supported, is_too_old
 from tracker_raft.errors import (
     LocalError,
     NotFound,
@@ -88,9 +86,6 @@ class SwitchSteps:
         witnesses: Witnesses | None = None,
     ) -> None:
         self._witnesses = witnesses
-        self.has_turns = True
-        """Whether the trackers can grant turns to switch. It is false if the last call found a
-        cluster below version 5."""
         self.stale: dict[str, FileRecord] = {}
         """The version of each reference that the trackers called stale when this host last asked
         for a turn."""
@@ -150,9 +145,7 @@ class SwitchSteps:
         assert wanted is not None
         until_s = self._heartbeat.registered_until_s  # read first: the lease may change meanwhile
         if (turn := self._tell(reference, wanted, TurnStep.ASK, lagging=name.is_lagging)) is None:
-            if self.has_turns or name.turn.paced:
-                return
-            turn = Turn(granted=True)
+            return
         if turn.stale:
             self.stale[reference] = wanted
         else:
@@ -400,38 +393,28 @@ class SwitchSteps:
         good = failed.good if failed is not None and can_return(failed) else None
         running = self.running.of(reference, about if isinstance(about, FileRecord) else None)
         running = running.with_workers(seen := self._sight(reference))
-        report = partial(
-            self._trackers.report_turn,
-            self._peer,
-            self._heartbeat.run,
-            reference,
-            about.version,
-            about.content,
-            step,
-            "" if failed is None else failed.failure,
-            previous=0 if good is None else good.version,
-            serial=next(self._serials),
-            deadline_s=deadline_s,
-        )
         try:
-            turn = None
-            with if_supported():  # from cluster version 6 on
-                turn = report(
-                    runs=running.version,
-                    down=running.is_down,
-                    interrupted=interrupted,
-                    no_command=not self._is_server(reference, seen),
-                    server=seen.report,
-                    lagging=lagging,
-                )
-            if turn is None:
-                turn = report()
+            return self._trackers.report_turn(
+                self._peer,
+                self._heartbeat.run,
+                reference,
+                about.version,
+                about.content,
+                step,
+                "" if failed is None else failed.failure,
+                previous=0 if good is None else good.version,
+                serial=next(self._serials),
+                deadline_s=deadline_s,
+                runs=running.version,
+                down=running.is_down,
+                interrupted=interrupted,
+                no_command=not self._is_server(reference, seen),
+                server=seen.report,
+                lagging=lagging,
+            )
         except P2PError as error:
-            self.has_turns = not is_too_old(error)
             _log.info("cannot report the switch of %s to the trackers: %s", reference, error)
             return None
-        self.has_turns = True
-        return turn
 
     def _sight(self, reference: str) -> Sight:
         return Sight() if self._witnesses is None else self._witnesses.sight(reference)

@@ -27,7 +27,6 @@ from peer.fleet.agent.causes import code_of
 from peer.fleet.agent.heartbeat import RETRY_S
 from peer.fleet.agent.paths import PlacedPaths
 from peer.fleet.agent.plan import LOCAL_RETRY_S, WRITES_MAX, Duty, Failure, failure_after
-from peer.fleet.agent.reports import failure_report
 from peer.fleet.agent.switch_commands import SwitchCommands
 from peer.fleet.agent.switch_steps import SwitchSteps
 from peer.fleet.agent.switching import (
@@ -46,7 +45,6 @@ from peer.tasks import Cancel, Scope
 from tracker_raft.errors import P2PError
 from tracker_raft.fleet.client.results import Turn
 from tracker_raft.fleet.protocol.agents import AgentReport
-from tracker_raft.fleet.protocol.failure_codes import FailureCode
 from tracker_raft.fleet.protocol.turns import SwitchState
 
 START_S: Final = 2.0
@@ -172,8 +170,7 @@ class Switches:
             self._recoveries[name.reference] = failure_after(last, "", now_s)
         pauses = self._pauses.setdefault(name.reference, {})
         if error is None or self._scope.cancel.is_set():
-            is_futile = step is Step.FORGET or (step is Step.REPORT and not self._steps.has_turns)
-            pauses[step] = _Pause(name, now_s + (FUTILE_S if is_futile else RETRY_S))
+            pauses[step] = _Pause(name, now_s + (FUTILE_S if step is Step.FORGET else RETRY_S))
             return
         before = pauses[step].fault if step in pauses else None
         fault = failure_after(before, str(error), now_s, code_of(error))
@@ -282,9 +279,7 @@ class Switches:
 
     def _failure(self, name: Name, content: bytes) -> list[AgentReport]:
         if name.entry is not None and has_failed(name):
-            is_final = name.entry.phase is not Phase.RETURNING and not self._steps.has_turns
-            report = failure_report(content, name.entry.failure, code=FailureCode.SWITCH_FAILED)
-            return [report] if is_final else []
+            return []  # the report of its turn has the failure
         is_switching = name.entry is not None and name.entry.phase is Phase.SWITCHING
         fault = None if is_switching and name.reference in self._running else self._fault(name)
         return [] if fault is None else [fault.report(content)]

@@ -14,7 +14,6 @@ from peer.fleet.store.layout import StoreLayout
 from peer.fleet.store.local.holder import holders_of
 from peer.transfer.announce.other_seeders import PEERS_ASKED
 from tracker_raft.cli.common import APP, error_text
-from tracker_raft.client.features import if_supported
 from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.errors import NotFound, P2PError
 from tracker_raft.settings import Settings
@@ -47,7 +46,7 @@ def _of_store(store: Path, leaving: set[str], cluster: Callable[[], Settings]) -
         with TrackerClient(settings=cluster()) as client:
             counted = frozenset[bytes]()
             for holder in holders[:1]:
-                with if_supported(), suppress(NotFound):
+                with suppress(NotFound):
                     counted = client.held_copies(holder, deadline_s=CALL_S).needed
             for content in sorted(contents, key=lambda one: one not in counted):
                 if time.monotonic() >= until_s:

@@ -46,7 +46,7 @@ def placements_of(client: TrackerClient, name: str) -> list[tuple[Placement, Rol
     try:
         found = [one for one in client.placements(name) if one.name.partition("@")[0] == name]
         return [(one, client.rollout(one.name)) for one in found]
-    except P2PError:  # trackers of an earlier release; any other error comes again with the removal
+    except P2PError:  # the error comes again with the removal
         return []
 
 

@@ -401,7 +401,7 @@ def lines(pushed: Pushed) -> Iterator[str]:
     if pushed.unchecked:
         yield (
             f"files that were on {_hosts(pushed.unchecked)} already may not have been hashed "
-            f"again; that needs release 0.8.0 there and on the trackers"
+            f"again; upgrade the agents there"
         )
     if pushed.inherited:
         files = "1 file was" if pushed.inherited == 1 else f"{pushed.inherited:,} files were"

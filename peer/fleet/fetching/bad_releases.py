@@ -8,7 +8,6 @@ from typing import Final
 from peer.progress import Fetched
 from peer.trackers import Trackers
 from peer.transfer.download.request import FetchRequest
-from tracker_raft.client.features import if_supported
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.errors import P2PError
 from tracker_raft.fleet.client.history import latest_releases, warning_about
@@ -42,8 +41,6 @@ def warn_of_bad_release(trackers: Trackers, request: FetchRequest, fetched: Fetc
 
 def has_halted(trackers: Trackers, reference: str, record: FileRecord, deadline: Deadline) -> bool:
     """Whether ``reference`` is placed, and a switch to ``record`` has halted there."""
-    with if_supported():  # the cluster keeps no releases yet
-        histories = trackers.releases(record.name, deadline_s=deadline.rest())
-        release = latest_releases(histories, record.version).get(reference)
-        return release is not None and release.state is ReleaseState.HALTED
-    return False
+    histories = trackers.releases(record.name, deadline_s=deadline.rest())
+    release = latest_releases(histories, record.version).get(reference)
+    return release is not None and release.state is ReleaseState.HALTED

@@ -7,7 +7,6 @@ from typing import Final
 from peer.fleet.following.plan import Proof
 from peer.following.options import LOG, FollowingPeer, FollowOptions
 from peer.tasks import Cancel
-from tracker_raft.client.features import is_too_old
 from tracker_raft.client.transport.outages import NO_ANSWER, Outage, Trouble
 from tracker_raft.errors import P2PError, Refused
 from tracker_raft.fleet.protocol.releases import ReadProof
@@ -20,7 +19,6 @@ TAKE_TURNS: Final = (
     "To take turns, run it beside an agent that has the reference placed: as the agent's user, or "
     "in its --server-group with P2P_AGENT=PATHS/@agent.sock. To follow the tag, pass fresh=True"
 )
-TOO_OLD: Final = "Until the trackers run 0.8.0, it loads each version untested, also with --at-once"
 
 
 class Proofs:
@@ -44,8 +42,6 @@ class Proofs:
             if self.last.binds:
                 self._apart.began(f"keeps its version, and keeps trying: {error}", error.code)
                 return False
-            if is_too_old(error) and obstacle:
-                self._apart.began(f"this subscriber takes no turns, because {obstacle}. {TOO_OLD}")
             found = {}  # otherwise the next look-up meets the same refusal
         except P2PError as error:
             if self.last.binds and isinstance(error, NO_ANSWER):

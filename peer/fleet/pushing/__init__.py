@@ -17,13 +17,13 @@ Each step is idempotent, so an interrupted push is repeated from its start.
 * :mod:`suspects`: when it may do that (pure)
 * :mod:`later_versions`: whether a later version has a job's change, so that its wait goes on
 * :mod:`staged`: its version at the trackers, as a transaction
-* :mod:`unstaged`: the same for older trackers, and for a version that exists
+* :mod:`unstaged`: the same for a version that exists
 * :mod:`based`: a push that adds to a version which this machine lacks
 * :mod:`edits`: how its changes go into a manifest (pure)
 * :mod:`merging`: what such a job publishes, and when it conflicts (pure)
 * :mod:`bare_name`: what it may take from the bare name (pure)
 * :mod:`surroundings`: what it reads about other versions
-* :mod:`past_moves`: which tags are behind, where older trackers have recorded no lineage
+* :mod:`past_moves`: which tags are behind, for old versions without a lineage
 * :mod:`base_copies`: its number of copies
 * :mod:`turn`: its place in the queue of its name
 * :mod:`served`: whether a peer still serves the version that has those files

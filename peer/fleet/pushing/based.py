@@ -25,12 +25,10 @@ from peer.fleet.pushing.decisions import POLL_S
 from peer.fleet.pushing.edits import Edits, files_of, matching
 from peer.fleet.pushing.interfaces import PushingPeer
 from peer.fleet.pushing.merging import NOTHING, FirstTry, Merge, Named
-from peer.fleet.pushing.request import NotPushed, PushRequest
-from peer.fleet.pushing.restarts import takers
-from peer.fleet.pushing.staged import Terms, Transaction, place_in_order, push_rules
+from peer.fleet.pushing.request import PushRequest
+from peer.fleet.pushing.staged import Terms, Transaction, place_in_order
 from peer.fleet.pushing.surroundings import Surroundings
 from peer.fleet.pushing.turn import JobTurn
-from peer.fleet.pushing.unstaged import Unstaged
 from peer.fleet.pushing.withdrawal import Withdrawal
 from peer.support.scratch import scratch_directory
 from peer.transfer.announce.some_files import SomeFiles
@@ -38,20 +36,16 @@ from tracker_raft.errors import BadRequest, Conflict, LimitReached, NotFound, Ou
 from tracker_raft.fleet.client.calls.copies import VersionCopies
 from tracker_raft.fleet.protocol.inherited import inherited_text
 from tracker_raft.fleet.protocol.jobs import BeginJob
-from tracker_raft.fleet.protocol.staging import bases_unsupported, unexpected
+from tracker_raft.fleet.protocol.staging import unexpected
 from tracker_raft.protocol.batches import NewFile
 from tracker_raft.protocol.files import other_files
 from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.backoff import backoff_s
 from tracker_raft.support.output.hints import quoted_command
-from tracker_raft.versions import REASONS_SINCE, Features
 
 LARGE_BYTES: Final = 64 << 20
 PAUSE_MAX_S: Final = 5.0
 """The longest pause after a lost try of a job that has no turn."""
-OLD_REFUSALS_MAX: Final = 30
-"""How often a job tries again at a limit. Trackers before cluster version 9 do not say which of
-their limits pass."""
 
 _log = logging.getLogger(__name__)
 
@@ -103,8 +97,8 @@ class BasedRelease:
         self._now = self._look()
         self._seen = self._merge.seen(self._now)
         self._is_new = request.anew or request.expect is not None
-        self._serving, self._apart, self._losses, self._refusals = ExitStack(), "", 0, 0
-        self._try: Transaction | Unstaged | None = None
+        self._serving, self._apart, self._losses = ExitStack(), "", 0
+        self._try: Transaction | None = None
         self._turn = JobTurn(self._client, request.name)
         self._copies = BaseCopies(self._client, request)
         self._doubted: tuple[dict[str, Named], int, bytes] | None = None
@@ -138,10 +132,6 @@ class BasedRelease:
         return found
 
     def check(self) -> None:
-        if not (version := push_rules(self._client, self._request.name)):
-            raise bases_unsupported()
-        self._is_guarded = version >= REASONS_SINCE
-        self._features = Features(version)
         self._began = place_in_order(self._client, self._request)
 
     def add(self, scanned: Scanned) -> None:
@@ -177,12 +167,10 @@ class BasedRelease:
                 if not self._has_lost():
                     raise
             except LimitReached as error:
-                self._refusals += 1
-                may_pass = not self._is_guarded and self._refusals <= OLD_REFUSALS_MAX
-                if error.retry_after_s is None and not may_pass:
+                if error.retry_after_s is None:
                     raise
                 self._losses += 1
-                self._pause(error.retry_after_s or 0)
+                self._pause(error.retry_after_s)
 
     def _stage(self, now_s: float) -> VersionCopies:
         self._first_try()  # a job that is killed in the queue is remembered too
@@ -205,7 +193,6 @@ class BasedRelease:
         self._plan = self._merge.result(own, source, now, first := self._first_try(), around)
         manifest = self._plan.manifest
         self._check_result(base.manifest, manifest)
-        self._require_holder(base.record)
         paths = {one.path for one in own.files}
         inherited = inherited_text((one.path not in paths, one.size) for one in manifest.files)
         self.inherited = sum(one.path not in paths for one in manifest.files)
@@ -233,7 +220,7 @@ class BasedRelease:
     def _surroundings(self) -> Surroundings:
         known = {bytes(one.record.content): one.manifest for one in (self._first, self._base)}
         job = self._peer, self._request, self._base.record
-        return Surroundings(*job, known, self._pause, has_lineage=self._is_guarded)
+        return Surroundings(*job, known, self._pause)
 
     def _await_turn(self) -> None:
         is_due = self._losses or self._own.manifest.size <= LARGE_BYTES
@@ -243,8 +230,6 @@ class BasedRelease:
             self._pause(random.random() * backoff_s(self._losses, POLL_S, PAUSE_MAX_S))
 
     def _first_try(self) -> FirstTry:
-        if not self._is_guarded:
-            return FirstTry(self._seen, self._paths)
         seen = tuple((tag, bytes(content)) for tag, content in self._seen.items())
         terms = seen, self._is_new, self._paths, not self._own.manifest.size
         found = self._client.call(BeginJob(self._request.name, self._job, *terms)).body
@@ -266,32 +251,22 @@ class BasedRelease:
         self._seen = {tag: content if seen else b"" for tag, seen in self._seen.items()}
         self._reopen()
 
-    def _attempt(
-        self, existing: FileRecord | None, inherited: str, copies: int
-    ) -> Transaction | Unstaged:
-        request, base, now = replace(self._request, anew=True), self._base.record, self._now
-        terms = Terms(base.content, inherited, copies=copies, bare_job=self._lineage.bare_job)
-        if self._is_guarded:
-            terms = terms._replace(
-                began=self._began,
-                job=self._job,
-                guards={tag: one.content for tag, one in now.items()},
-                behind=self._plan.behind,
-                parent=base.version if self._merge.is_own_name else 0,
-                spares=self._spares,
-            )
-            if existing is not None:
-                terms = terms._replace(base=b"", existing=existing.version)
-                is_idle = all(one.version == existing.version for one in now.values())
-                if is_idle and not self._features.narrow_wins:  # the first place overtakes nobody
-                    terms = terms._replace(began=1)
-        elif existing is not None and request.expect is None:
-            others = [tag for tag in request.tags if now[tag].version != existing.version]
-            return Unstaged(self._client, replace(request, tag=others), existing, inherited, copies)
-        elif now and request.expect is None:  # older trackers guard only one reference
-            tag = max(now, key=lambda one: now[one] != NOTHING)
-            terms = terms._replace(expected=(self._merge.reference(tag), now[tag].version))
-        return Transaction(self._client, request, terms)
+    def _attempt(self, existing: FileRecord | None, inherited: str, copies: int) -> Transaction:
+        base = self._base.record
+        terms = Terms(
+            base=base.content if existing is None else b"",
+            inherited=inherited,
+            began=self._began,
+            job=self._job,
+            guards={tag: one.content for tag, one in self._now.items()},
+            parent=base.version if self._merge.is_own_name else 0,
+            behind=self._plan.behind,
+            existing=0 if existing is None else existing.version,
+            bare_job=self._lineage.bare_job,
+            spares=self._spares,
+            copies=copies,
+        )
+        return Transaction(self._client, replace(self._request, anew=True), terms)
 
     def _existing(self, content: bytes) -> FileRecord | None:
         """Return the highest version of the references if it has the result already, as after a
@@ -329,22 +304,7 @@ class BasedRelease:
             )
         return enter(self._peer.sources.service.serving_some(manifest, own, only_ends=only_ends))
 
-    def _require_holder(self, base: FileRecord) -> None:
-        """Refuse if no agent could complete the version. From cluster version 9 on, the agents that
-        are chosen for a push fetch its base themselves."""
-        client = self._client
-        if self._is_guarded:
-            return
-        able = {one.peer for one in takers([*client.agents()], self._request.on)}
-        if able.isdisjoint(client.copies(base.versioned).holders):
-            raise NotPushed(
-                f"no agent that may take this push holds its base; nothing was published. Run "
-                f"{quoted_command('preheat', base.versioned)} first, or upgrade the trackers"
-            )
-
     def commit(self) -> tuple[FileRecord, dict[str, int], str] | None:
-        if not self._is_guarded and self._has_lost():
-            return None
         try:
             if (attempt := self._try) is None or (done := attempt.commit()) is None:
                 return None
@@ -354,11 +314,11 @@ class BasedRelease:
             raise
         except Conflict:
             # The next plan says whether the job must end, except for what --expect forbids.
-            if self._has_lost(is_known=self._is_guarded and self._request.expect is None):
+            if self._has_lost(is_known=self._request.expect is None):
                 return None
             raise
         self._turn.give_back()
-        self.is_created, self.commits_keep = attempt.is_created, attempt.commits_keep
+        self.is_created = attempt.is_created
         self.is_newest = attempt.is_newest or self._merge.followed == ""
         record, before, warning = done
         before = {tag: one.version for tag, one in self._now.items()} | before
@@ -391,9 +351,8 @@ class BasedRelease:
         moved = {tag: before[tag] for tag in self._request.tags if before[tag] != record.version}
         if not self._merge.is_own_name:
             base = max(moved.values(), default=0)
-        behind = *self._plan.behind, *self._plan.passed
-        terms = base * (base != record.version), behind, is_own, self._features.reference_histories
-        return Withdrawal(self._client, record, moved, *terms, self._reopen)
+        base *= base != record.version
+        return Withdrawal(self._client, record, moved, base, is_own, self._reopen)
 
     @property
     def change(self) -> Edits:

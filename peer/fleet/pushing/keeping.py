@@ -6,53 +6,20 @@ from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from typing import Final
 
-from peer.fleet.pushing.staged import push_rules
-from tracker_raft.client.decoding import decode_key, read_key, read_reply
-from tracker_raft.client.features import if_supported
+from tracker_raft.client.decoding import decode_key, read_reply
 from tracker_raft.client.tracker_client import TrackerClient
-from tracker_raft.errors import NotFound, P2PError, TooFewHosts, Unsupported
+from tracker_raft.errors import P2PError
 from tracker_raft.fleet.client.results import RolloutHost
 from tracker_raft.fleet.client.staying import in_the_way, listed, staying_on
 from tracker_raft.fleet.protocol.failure_codes import FailureCode
 from tracker_raft.protocol.records import FileRecord
-from tracker_raft.protocol.retention import OWN_KEPT_MAX, ROOMS_MAX, RetentionOf, SetOwnRetention
+from tracker_raft.protocol.retention import ROOMS_MAX, RetentionOf, SetOwnRetention
 from tracker_raft.support.output.units import size
 
 ASK_S: Final = 2.0
 HOSTS_ASKED: Final = 3
 BESIDE: Final = 3
 """An advised number leaves room for the version that arrives, and for two good ones."""
-
-
-def keep_unsupported() -> Unsupported:
-    return Unsupported(
-        "--keep needs release 0.7.0 on all trackers; nothing was published. Until then use "
-        "'p2p-cluster retention --versions 3'"
-    )
-
-
-def require_keep(client: TrackerClient, name: str) -> None:
-    """Raise :class:`Unsupported` unless a name can have its own retention. It needs no agents."""
-    try:
-        if push_rules(client, name):
-            return
-    except TooFewHosts:  # trackers before release 0.8.0 answer that question only with agents
-        with if_supported():
-            with suppress(NotFound):
-                client.call(RetentionOf(name, ()))
-            return
-    raise keep_unsupported()
-
-
-def widen_retention(client: TrackerClient, name: str, keep: int) -> None:
-    """Keep a commit at cluster version 8 from dropping what ``keep`` retains."""
-    asked = RetentionOf(name, ())
-    with suppress(NotFound):
-        kept = read_key(asked, client.call(asked), "versions_kept", int)
-        if kept < keep:
-            client.call(
-                SetOwnRetention(name, min(max(keep, len(client.versions(name))), OWN_KEPT_MAX))
-            )
 
 
 def set_after_push(client: TrackerClient, record: FileRecord, keep: int | None) -> str:

@@ -71,8 +71,6 @@ class Plan(NamedTuple):
     manifest: Manifest
     behind: tuple[str, ...]
     """The tags that are merely behind by the lineage, which the commit checks again."""
-    passed: tuple[str, ...]
-    """The tags that are merely behind by their past moves."""
     change: Edits
     """What the job does. The files of another name count as its own."""
 
@@ -156,7 +154,7 @@ class Merge:
         except Conflict as error:
             raise self._overtaken(self.source(now) or "", named, str(error), first) from None
         whole = edits if self.is_own_name else request.edits(result)
-        behind, passed = [], []
+        behind = []
         for tag, one in checked.items():
             if one == NOTHING or one.content == named.content or tag not in request.tags:
                 continue
@@ -167,13 +165,10 @@ class Merge:
             if request.replace and is_unmoved:
                 continue
             own = whole.after(versions.files(one.content) or {})
-            if (path := first_difference(own, files_of(result))) is not None:
-                if not versions.was_passed(tag, one.version):
-                    raise self._diverged(
-                        tag, one, named, path, versions.lineage, is_unmoved=is_unmoved
-                    )
-                passed.append(tag)
-        return Plan(result, tuple(behind), tuple(passed), whole)
+            path = first_difference(own, files_of(result))
+            if path is not None and not versions.was_passed(tag, one.version):
+                raise self._diverged(tag, one, named, path, versions.lineage, is_unmoved=is_unmoved)
+        return Plan(result, tuple(behind), whole)
 
     def _overtaken(self, tag: str, named: Named, what: str, first: FirstTry) -> Conflict:
         base = f"--base {self.reference(tag)} " * self._is_pinned

@@ -79,7 +79,8 @@ def unproved(
     """Return the versions since the last good one whose changes the reference has, in order.
 
     ``line`` has the present version and its ancestors among the ``kept`` ones, and is empty for
-    older trackers. The releases show the others, but for those from which the reference went back.
+    versions from before cluster version 9. The releases show the others, but for those from which
+    the reference went back.
     """
     released = [] if found.file is None else [found.file.version]
     for one in sorted(releases, key=_number, reverse=True):

@@ -19,7 +19,6 @@ from peer.fleet.pushing.based import BasedRelease
 from peer.fleet.pushing.request import NotPushed, NotRolledOut, Pushed, PushRequest, TakeOut
 from peer.fleet.pushing.withdrawal import Withdrawal
 from peer.transfer.download.downloader import Cancelled
-from tracker_raft.client.features import if_supported
 from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.errors import Conflict, NotFound, P2PError
 from tracker_raft.fleet.client.results import Rollout
@@ -105,11 +104,9 @@ class Repair:
 
     def _provisional(self, record: FileRecord) -> dict[int, int]:
         """Return the provisional changes in a version, each with its parent."""
-        with if_supported():
-            found = self._client.call(ReadLineage(record.name, record.version)).body
-            changes = found.get("provisional", ())
-            return {at: parent for name, at, parent in changes if name == self._failed.name}
-        return {}
+        found = self._client.call(ReadLineage(record.name, record.version)).body
+        changes = found.get("provisional", ())
+        return {at: parent for name, at, parent in changes if name == self._failed.name}
 
     def tries_again(self) -> bool:
         """Let the hosts try a release again that failed before this job, because they may have
@@ -211,9 +208,7 @@ class Repair:
             trial,
             before,
             good.version,
-            behind=(),
             is_own=True,
-            can_announce=True,
             reopen=partial(self._job.release.count_from, good.content),
         )
 

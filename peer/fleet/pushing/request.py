@@ -67,7 +67,7 @@ class Pushed(AsJson):
         advice: Advice on how to get a base for deltas if this push lacked one, and otherwise empty
             text.
         unchecked: The :attr:`holders` that may not have hashed the files that they had already.
-            Their agents or the trackers are older than release 0.8.0.
+            Their agents are older than release 0.8.0.
         inherited: The number of files from the base that were not hashed again, and keep their
             date.
         left_out: The paths of the keys, credentials and version control data in the directory

@@ -42,19 +42,17 @@ from peer.fleet.pushing.decisions import (
 )
 from peer.fleet.pushing.interfaces import PushingPeer
 from peer.fleet.pushing.keeping import (
-    keep_unsupported,
     misfit,
     set_after_push,
     taking_the_room,
-    widen_retention,
 )
 from peer.fleet.pushing.later_versions import LaterVersions
 from peer.fleet.pushing.left_base import BYTES_MIN, LeftBase
 from peer.fleet.pushing.repair import FailedJob, FailedTrial, Repair
 from peer.fleet.pushing.request import NOTHING, NotPushed, NotRolledOut, Pushed, PushRequest
 from peer.fleet.pushing.restarts import Remedy, Shortage, expected, is_worth_waiting, takers
-from peer.fleet.pushing.staged import Terms, Transaction, push_rules
-from peer.fleet.pushing.undoing import Undoing, check_cluster
+from peer.fleet.pushing.staged import Terms, Transaction
+from peer.fleet.pushing.undoing import Undoing
 from peer.fleet.pushing.unstaged import Unstaged
 from peer.fleet.store.arrivals import REHASHED_BYTES_MAX
 from peer.support.scratch import scratch_directory
@@ -65,7 +63,6 @@ from peer.transfer.announce.publishing import check_holds, version_meant
 from peer.transfer.announce.sources import listed_beside
 from peer.transfer.download import time_limits
 from peer.transfer.download.downloader import Cancelled
-from tracker_raft.client.features import if_supported, supports
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.transport.outages import Trouble
 from tracker_raft.errors import (
@@ -75,23 +72,19 @@ from tracker_raft.errors import (
     P2PError,
     TooFewHosts,
     Unavailable,
-    Unsupported,
 )
 from tracker_raft.fleet.client.absences import lost_servers
-from tracker_raft.fleet.client.calls.copies import COPIES_FEATURE, VersionCopies
+from tracker_raft.fleet.client.calls.copies import VersionCopies
 from tracker_raft.fleet.client.results import AgentRecord, Rollout, Undone
 from tracker_raft.fleet.client.rollout_wait import RolloutFailed, WaitFailure
 from tracker_raft.fleet.client.waiting import OUTAGE_S, Waiter, is_unreachable, note_outage
 from tracker_raft.fleet.protocol.placements import RolloutState
 from tracker_raft.protocol.batches import NewFile
 from tracker_raft.protocol.records import FileRecord
-from tracker_raft.protocol.retention import VERSIONS_KEPT_MAX, Tag
-from tracker_raft.protocol.wide_tags import check_tags_allowed
 from tracker_raft.support.output.escape import shown
 from tracker_raft.support.output.hints import quoted_command
 from tracker_raft.support.output.last_resort import always_heard
 from tracker_raft.support.system import real_time as time
-from tracker_raft.versions import REASONS_SINCE, WIDE_TAGS_SINCE
 
 RETRY_S: Final = 1.0
 """The pause before a call is repeated that the trackers have not answered."""
@@ -113,7 +106,7 @@ class Release(Protocol):
     is_created: bool
     """Whether the commit has created the version, which did not exist before."""
     commits_keep: bool
-    """Whether the commit carries the retention, which trackers apply from cluster version 9 on."""
+    """Whether the commit carries the retention."""
 
     @property
     def what(self) -> str:
@@ -188,8 +181,6 @@ class Push:
         self._listed: Listing | None = None
         """For a trial, the files that its job has listed. Others may have come since."""
         self._trouble = Trouble(_log, "push")
-        self._keeps_apart = False
-        """Whether the trackers are too old to set the retention in the commit."""
         self._misfit = ""
         self._signer_refusal = ""
         """Why hosts are expected to refuse the signer, with the cure."""
@@ -219,11 +210,6 @@ class Push:
                 f"{os.fspath(request.path)} does not exist; nothing was published. Check the path"
             )
         with self._checking():
-            self._patiently(self._check_cluster)
-            if request.undo_on_failure:
-                self._patiently(lambda: check_cluster(self._client))
-            if request.meta:
-                self._patiently(lambda: self._client.require_meta(request.meta))
             meant = request.name, request.name_content
             version = self._patiently(lambda: version_meant(self._client, *meant))
             release = self._released = self._patiently(lambda: self._release(version))
@@ -231,7 +217,6 @@ class Push:
                 self._patiently(lambda: rollouts.check_placed(self._client, request))
             self._patiently(self._find_agents)
             self._patiently(lambda: self._with_hosts(release.check))
-            self._patiently(lambda: self._with_hosts(self._check_keep))
             # A version that exists keeps its signature.
             doubt = self._patiently(self._check_signer) if version is None else ""
             terms = request.path, request.follow_links, request.selection
@@ -259,7 +244,7 @@ class Push:
                 if changed := change():
                     raise NotPushed(f"during the push {changed}; {release.left}. {WHEN_WRITTEN}")
                 self._check_cancelled()
-                done = self._patiently(lambda: self._commit(release))
+                done = self._patiently(lambda: self._doubted(release.commit))
         except BaseException as error:
             self._give_up(release, error)
             raise
@@ -304,10 +289,7 @@ class Push:
         terms = Terms(
             began=self._began, guards={"": same.content} if same else None, without_copies=True
         )
-        release: Transaction | Unstaged = Unstaged(client, request, same)
-        with suppress(TooFewHosts):  # only older trackers count the hosts
-            if self._patiently(lambda: push_rules(client, request.name)) >= REASONS_SINCE:
-                release = Transaction(client, request, terms)
+        release = Transaction(client, request, terms)
         try:
             while not (
                 done := self._patiently(lambda: self._doubted(lambda: release.publish(file)))
@@ -341,14 +323,8 @@ class Push:
         listing = self._listing if self._has_path else None
         checks.check_emptied(self._peer, self._request, listing, base, new)
 
-    def _check_keep(self) -> None:
-        if self._request.keep is not None:
-            if not (version := push_rules(self._client, self._request.bare_name)):
-                raise keep_unsupported()
-            self._keeps_apart = version < REASONS_SINCE
-
     def _retention_warning(self, release: Release, record: FileRecord, copies: int) -> str:
-        keep, is_due = self._request.keep, self._keeps_apart or not release.commits_keep
+        keep, is_due = self._request.keep, not release.commits_keep
         with self._until_late():
             if warning := set_after_push(self._client, record, keep if is_due else None):
                 return warning
@@ -395,13 +371,6 @@ class Push:
 
     def _placed_names(self) -> set[str]:
         return {one.name for one in self._client.placements(self._request.bare_name)}
-
-    def _commit(self, release: Release) -> tuple[FileRecord, dict[str, int], str] | None:
-        if self._keeps_apart and self._request.keep is not None:
-            widen_retention(
-                self._client, self._request.bare_name, self._request.keep or VERSIONS_KEPT_MAX
-            )
-        return self._doubted(release.commit)
 
     def _doubted(self, commit: Callable[[], _T]) -> _T:
         try:
@@ -636,22 +605,12 @@ class Push:
         with interrupted_after(self._left_s()) as late:
             yield late
 
-    def _check_cluster(self) -> None:
-        if not supports(self._client, COPIES_FEATURE):
-            raise Unsupported(
-                "push needs release 0.3.0 on all trackers; nothing was published. Until then use "
-                "'share' and 'place'"
-            )
-
     def _release(self, version: FileRecord | None) -> Release:
         request = self._request
         if request.base is not None:
             self._based = BasedRelease(self._peer, request, self._pause, self._check_result)
             return self._based
-        if request.expect is None and not self._can_stage():
-            for tag in request.tags:  # that version is too old for wide tags as well
-                check_tags_allowed(Tag(request.bare_name, tag, 1), WIDE_TAGS_SINCE - 1)
-        elif version is None:
+        if version is None:
             return Transaction(self._client, request, Terms(began=self._began))
         return Unstaged(self._client, request, version)
 
@@ -659,13 +618,6 @@ class Push:
         self._cancel.wait(max(min(seconds, self._began_s + self._limit_s - time.monotonic()), 0))
         if self._is_late():
             raise NotPushed(f"the time limit has passed; nothing was published. {MORE_TIME}")
-
-    def _can_stage(self) -> bool:
-        with if_supported():
-            with suppress(TooFewHosts):  # they may be starting
-                self._client.check_push(self._request.bare_name, or_fewer=True)
-            return True
-        return False
 
     def _list_agents(self) -> list[AgentRecord]:
         self._agents = [*self._client.agents()]

@@ -9,22 +9,19 @@ from typing import Any, Final, NamedTuple
 
 from peer.fleet.pushing.decisions import REPEAT, renewal_s
 from peer.fleet.pushing.request import COPIES, PushRequest
-from tracker_raft.client.features import if_supported
 from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.errors import (
     Conflict,
     NotFound,
     OutcomeUnknown,
     P2PError,
-    TooFewHosts,
     Unavailable,
 )
 from tracker_raft.fleet.client.calls.copies import VersionCopies
 from tracker_raft.fleet.client.calls.staging import Staged
-from tracker_raft.fleet.protocol.staging import CheckPush, bases_unsupported, unexpected
+from tracker_raft.fleet.protocol.staging import CheckPush, unexpected
 from tracker_raft.protocol.batches import NewFile
 from tracker_raft.protocol.records import FileRecord
-from tracker_raft.versions import BASES_SINCE
 
 ASK_S: Final = 5.0
 ABORT_S: Final = 2.0
@@ -32,24 +29,11 @@ ABORT_S: Final = 2.0
 _log = logging.getLogger(__name__)
 
 
-def push_rules(client: TrackerClient, name: str) -> int:
-    """Return the cluster version, or 0 if it is below that of ``--base``. Older trackers ignore the
-    fields that they do not know, so a push must ask. Raises the refusals of ``check_push``."""
-    with if_supported():
-        found = client.call(
-            CheckPush(name, or_fewer=True, base=bytes(32), without_copies=True)
-        ).body
-        return int(found.get("cluster_version", BASES_SINCE)) if found.get("bases") else 0
-    return 0
-
-
 def place_in_order(client: TrackerClient, request: PushRequest) -> int:
-    """Return the place among the pushes of its name of one that begins now, or 0 if the trackers
-    are too old to say. Raises the refusals of ``check_push`` that do not concern hosts."""
+    """Return the place among the pushes of its name of one that begins now.
+    Raises the refusals of ``check_push`` that do not concern hosts."""
     question = CheckPush(request.name, tags=request.tags, or_fewer=True, without_copies=True)
-    with if_supported(), suppress(TooFewHosts):
-        return int(client.call(question).body["began"])
-    return 0
+    return int(client.call(question).body["began"])
 
 
 class Terms(NamedTuple):
@@ -60,7 +44,6 @@ class Terms(NamedTuple):
     base: bytes = b""
     inherited: str = ""
     began: int = 0
-    expected: tuple[str, int] | None = None
     job: bytes = b""
     guards: Mapping[str, bytes] | None = None
     parent: int = 0
@@ -75,7 +58,7 @@ class Terms(NamedTuple):
 
 class Transaction:
     """Stages a push's version at the trackers, and publishes it with one commit. It implements
-    :class:`~peer.fleet.pushing.run.Release`, and needs cluster version 5."""
+    :class:`~peer.fleet.pushing.run.Release`."""
 
     left = "nothing was published"
     commits_keep = True
@@ -84,7 +67,7 @@ class Transaction:
         self, client: TrackerClient, request: PushRequest, terms: Terms | None = None
     ) -> None:
         self._terms = terms = terms or Terms()
-        self._expects, self._expected = terms.expected or request.expected
+        self._expects, self._expected = request.expected
         self._client, self._request, self.what = client, request, request.name
         self._wish: dict[str, Any] = {
             "tags": request.tags,
@@ -100,8 +83,6 @@ class Transaction:
         self.is_created = False
 
     def check(self) -> None:
-        if self._expects and not push_rules(self._client, self._request.name):
-            raise bases_unsupported()  # such trackers would ignore the condition
         began = self._client.check_push(self._request.name, **self._wish)
         self._began = self._terms.began or began
 

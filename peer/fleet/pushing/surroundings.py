@@ -26,8 +26,7 @@ WARNING_S: Final = 5.0
 
 class Surroundings:
     """The :class:`~peer.fleet.pushing.merging.Versions` for one try of a job that builds on
-    ``base``. ``known`` has manifests by content id. Trackers have a lineage from cluster version 9
-    on."""
+    ``base``. ``known`` has manifests by content id."""
 
     def __init__(
         self,
@@ -36,14 +35,12 @@ class Surroundings:
         base: FileRecord,
         known: Mapping[bytes, Manifest],
         pause: Callable[[float], object],
-        *,
-        has_lineage: bool,
     ) -> None:
         self._peer, self._client, self._request = peer, peer.client, request
         self._base, self._known, self._pause = base, known, pause
         self._is_own_name = base.name == request.name
         question = ReadLineage(request.name, base.version if self._is_own_name else VERSION_MAX)
-        found = self._client.call(question).body if has_lineage else {}
+        found = self._client.call(question).body
         self.lineage = Lineage(**{key: found[key] for key in Lineage._fields if key in found})
         if request.undo_on_failure and self.lineage.provisional:
             self.lineage = self.lineage._replace(behind=self.lineage.repairable)

@@ -15,10 +15,8 @@ from peer.fleet.pushing import ownership
 from peer.fleet.pushing.request import PushRequest
 from peer.fleet.pushing.withdrawal import Withdrawal
 from peer.transfer.download.downloader import Cancelled
-from tracker_raft.client.features import if_supported
 from tracker_raft.client.tracker_client import TrackerClient
-from tracker_raft.errors import Conflict, Contended, NotFound, OutcomeUnknown, P2PError, Unsupported
-from tracker_raft.fleet.client.calls.steering import cluster_version
+from tracker_raft.errors import Conflict, Contended, NotFound, OutcomeUnknown, P2PError
 from tracker_raft.fleet.client.release import Release
 from tracker_raft.fleet.client.results import Rollout, Undone
 from tracker_raft.fleet.client.undo import described, has_completed
@@ -26,19 +24,6 @@ from tracker_raft.fleet.protocol.jobs import ReadLineage, Withdraw
 from tracker_raft.protocol.fields import split_reference
 from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.output.hints import quoted_command
-from tracker_raft.versions import ROLLOUTS_SINCE, SOFTWARE_SINCE
-
-
-def check_cluster(client: TrackerClient) -> None:
-    """Raise :class:`Unsupported` if the cluster records no version to go back to. Only an operator
-    can know that beforehand; for others, the undo finds no good version."""
-    version = cluster_version(client)
-    if version is not None and version < ROLLOUTS_SINCE:
-        raise Unsupported(
-            f"the cluster is at version {version}, and --undo-on-failure needs {ROLLOUTS_SINCE}; "
-            f"nothing was published. Upgrade all trackers to release "
-            f"{SOFTWARE_SINCE[ROLLOUTS_SINCE]} or later, or push without that option"
-        )
 
 
 class Undoing:
@@ -136,13 +121,12 @@ class Undoing:
 
     def _unproved(self, reference: str) -> str:
         """Return empty text unless the reference has a failed release, and a way back."""
-        client, name, line = self._client, self._request.name, ()
+        client, name = self._client, self._request.name
         with suppress(P2PError):
             found = client.rollout(reference)
             if found.file is None or not (found.undo and ownership.has_failed(found)):
                 return ""
-            with if_supported():
-                line = client.call(ReadLineage(name, found.file.version)).body.get("line", ())
+            line = client.call(ReadLineage(name, found.file.version)).body.get("line", ())
             releases = client.releases(reference).get(reference, ())
             kept = {one.version for one in client.versions(name)}
             if versions := ownership.unproved(found, releases, line, kept):

@@ -1,11 +1,9 @@
-"""Pushes without staging, so the version is published before its copies exist. This serves trackers
-before release 0.4.0, pushes of ``NAME@vN``, and what only cluster version 9 can stage."""
+"""A push of ``NAME@vN``, which restores the copies of a version that exists."""
 
 from __future__ import annotations
 
 from typing import Final
 
-from peer.fleet.pushing.keeping import set_after_push, widen_retention
 from peer.fleet.pushing.request import COPIES, PushRequest
 from tracker_raft.client.calls.arguments import OMITTED
 from tracker_raft.client.tracker_client import TrackerClient
@@ -13,33 +11,20 @@ from tracker_raft.errors import Conflict
 from tracker_raft.fleet.client.calls.copies import VersionCopies
 from tracker_raft.protocol.batches import NewFile
 from tracker_raft.protocol.records import FileRecord
-from tracker_raft.protocol.retention import VERSIONS_KEPT_MAX
 
 ASK_S: Final = 5.0
 
 
 class Unstaged:
-    """A :class:`~peer.fleet.pushing.run.Release` that publishes first, and moves the tags once the
-    copies exist. ``version`` is given if it exists already."""
+    """A :class:`~peer.fleet.pushing.run.Release` for a version that exists. It moves the tags once
+    the copies exist."""
 
-    commits_keep = False
+    is_newest = is_created = commits_keep = False
 
-    def __init__(
-        self,
-        client: TrackerClient,
-        request: PushRequest,
-        version: FileRecord | None,
-        inherited: str = "",
-        copies: int = COPIES,
-    ) -> None:
-        self._inherited, self._copies = inherited, copies
+    def __init__(self, client: TrackerClient, request: PushRequest, version: FileRecord) -> None:
         self._client, self._request, self._record = client, request, version
         self._at_start: dict[str, int] = {}
-        self.is_newest = self.is_created = version is None
-
-    @property
-    def what(self) -> str:
-        return self._request.name if self._record is None else self._record.versioned
+        self.what = version.versioned
 
     @property
     def left(self) -> str:
@@ -52,30 +37,8 @@ class Unstaged:
         """Do nothing, because the trackers cannot check such a push beforehand."""
 
     def begin(self, file: NewFile, apart: str, now_s: float) -> VersionCopies:
-        self._open(file)
-        return self._keep(apart)
-
-    def publish(self, file: NewFile) -> tuple[FileRecord, dict[str, int], str]:
-        """Publish the version, move the tags and set the retention, without asking for copies."""
-        if (keep := self._request.keep) is not None:
-            widen_retention(self._client, file.name, keep or VERSIONS_KEPT_MAX)
-        self._open(file)
-        record, before, warning = self.commit()
-        warnings = warning, set_after_push(self._client, record, keep)
-        return record, before, ". ".join(filter(None, warnings))
-
-    def _open(self, file: NewFile) -> None:
-        if self._record is None:
-            self._record = self._client.publish(
-                file.name,
-                content=file.content,
-                size=file.size,
-                manifest_bytes=file.manifest_bytes,
-                piece_bytes=file.piece_bytes,
-                replace=True,
-                meta=self._request.meta or None,
-            ).file
         self._at_start = self._tagged()
+        return self._keep(apart)
 
     def choose_again(self, apart: str, now_s: float) -> None:
         self._keep(apart)
@@ -83,13 +46,12 @@ class Unstaged:
     def _keep(self, apart: str) -> VersionCopies:
         request = self._request
         return self._client.keep(
-            self._record or self.what,
-            request.copies or self._copies,
+            self._record,
+            request.copies or COPIES,
             OMITTED if request.on is None else request.on,
             apart=apart,
             or_fewer=request.copies is None,
             check=True,
-            inherited=self._inherited,
         )
 
     def poll(self, now_s: float) -> VersionCopies:
@@ -99,7 +61,6 @@ class Unstaged:
         """Move the tags to the version. If a newer release has taken any of them meanwhile, move
         none and raise :class:`Conflict`."""
         record, client = self._record, self._client
-        assert record is not None
         now = self._tagged()
         for tag, version in now.items():
             if version != self._at_start[tag] and version > record.version:

@@ -6,7 +6,7 @@ then take the tags that it has left as merely behind.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 
@@ -26,19 +26,15 @@ class Withdrawal:
     """The tags that the job has moved, each with its former version, or 0 if it is new."""
     base: int
     """The version that has the files without the job's change."""
-    behind: Collection[str]
     is_own: bool
     """Whether the version is the work of this job, and of no successful one."""
-    can_announce: bool
-    """Whether the cluster has version 10."""
     reopen: Callable[[], object]
     """Makes the trackers forget that a try of the job was published."""
 
     def announce(self, tag: str = "", goal: int = 0) -> None:
         self.reopen()
-        if self.can_announce:
-            version = self.record.name, self.record.version, bytes(self.record.content)
-            self.client.call(Withdraw(*version, self.base * self.is_own, tag, goal))
+        version = self.record.name, self.record.version, bytes(self.record.content)
+        self.client.call(Withdraw(*version, self.base * self.is_own, tag, goal))
 
     def return_tag(self, tag: str) -> str:
         """Move a tag back, or remove it, and return a sentence that says so. Raises
@@ -50,9 +46,7 @@ class Withdrawal:
             with suppress(NotFound):
                 client.untag(name, tag, expected=version)
             return f"{reference} was new, and is removed"
-        # Older trackers take a longer way back for a rollback, and would refuse the next job.
-        is_far = tag in self.behind and not self.can_announce
-        for goal in filter(None, [0 if is_far else former, self.base]):
+        for goal in filter(None, [former, self.base]):
             if client.lookup(reference).version != goal:
                 self.announce(tag, goal)
                 try:

@@ -40,7 +40,6 @@ from peer.tasks import Cancel, Scope, interrupted_by, wait_for
 from peer.trackers import Trackers
 from peer.transfer.download.downloader import Cancelled, Download, DownloadOptions
 from peer.transfer.download.request import FetchRequest
-from tracker_raft.client.features import if_supported
 from tracker_raft.errors import (
     BadRequest,
     Conflict,
@@ -227,12 +226,12 @@ class FileFetch(StoreJob[None]):
     def bind(self, trackers: Trackers) -> OriginState:
         """Register the blob's hash with the trackers, so that hosts share its download, and return
         the origin's state. The trackers' errors are passed on."""
-        file, name = (self.blob.key.bound_as, self.blob.size), ""
+        file = (self.blob.key.bound_as, self.blob.size)
         if is_of_registry(self.blob.repository):  # one plain request, as a runtime would send
-            with if_supported():
-                trackers.call(BindStream(*file), deadline_s=TRACKERS_S)
-                name = hashed_name(*file)
-        name = name or trackers.bind_hash(*file, deadline_s=TRACKERS_S)
+            trackers.call(BindStream(*file), deadline_s=TRACKERS_S)
+            name = hashed_name(*file)
+        else:
+            name = trackers.bind_hash(*file, deadline_s=TRACKERS_S)
         update = trackers.origin(name, level=Level.SESSION, deadline_s=TRACKERS_S)
         if update.origin.draft != self.draft:
             raise Conflict(f"the origin of {name} is another file")

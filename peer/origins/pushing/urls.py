@@ -25,7 +25,6 @@ from typing import Final, TypeVar
 from peer.content.manifest import FileEntry, Kind, Manifest, content_id
 from peer.fleet.pushing import rollouts
 from peer.fleet.pushing.interfaces import PushingPeer
-from peer.fleet.pushing.keeping import require_keep
 from peer.fleet.pushing.request import NotPushed, Pushed, PushRequest
 from peer.fleet.pushing.restarts import takers
 from peer.fleet.pushing.run import Push
@@ -62,7 +61,6 @@ from peer.support.throttle import Throttle
 from peer.tasks import Cancel, Scope
 from peer.tasks.foreign import call_aside, interrupted_after
 from peer.transfer.download.downloader import Cancelled
-from tracker_raft.client.features import if_supported
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.errors import (
     BadRequest,
@@ -130,8 +128,6 @@ class UrlPublication:
     def run(self) -> PublishedArtifact:
         client, request, before = self.peer.client, self.request, 0
         check_new_url(self.url)
-        if request.keep is not None:
-            require_keep(client, request.name)
         if request.wait:
             rollouts.check_placed(client, request)
         with suppress(NotFound):
@@ -356,11 +352,7 @@ class UrlPublication:
         return None
 
     def _meta(self, note: str) -> Meta:
-        meta = with_origin(own := self.request.meta or {}, note)
-        with if_supported():
-            self.peer.client.require_meta(meta)
-            return meta
-        return own
+        return with_origin(self.request.meta or {}, note)
 
     def _push(self, source: Path | Relay, meta: Meta, kept: VersionCopies | None = None) -> Pushed:
         request = replace(self.request, selection=None, meta=meta)

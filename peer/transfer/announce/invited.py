@@ -34,7 +34,6 @@ from peer.transfer.swarm.budget import DIALS_BURST, DIALS_PER_S, TokenBucket
 from peer.transfer.swarm.reach import Dials, not_to_be_dialled
 from peer.transfer.upload.seeder import Seeder
 from tracker_raft.client.calls.invitations import Invitation, InvitationStream
-from tracker_raft.client.features import is_too_old
 from tracker_raft.errors import P2PError
 from tracker_raft.support.backoff import backoff_s
 
@@ -43,8 +42,6 @@ SETTLE_S = 0.25
 """The delay before a peer listens for invitations, so that a small, quick fetch never does."""
 RETRY_MIN_S, RETRY_MAX_S = 0.5, 30.0
 """The first and the longest pause after a request to the trackers failed. The pause doubles."""
-UNKNOWN_S = 300.0
-"""The pause before asking again when the trackers' release does not support invitations."""
 
 _log = logging.getLogger(__name__)
 
@@ -91,8 +88,6 @@ class InvitationListener:
             for invitation in invitations:
                 self._follow(invitation)
         except P2PError as error:
-            if is_too_old(error):
-                return UNKNOWN_S
             _log.debug("cannot ask for invitations: %s", error)
         except Exception as error:  # noqa: BLE001  # the next one is still followed
             BOUNDARY.met("following an invitation", error)

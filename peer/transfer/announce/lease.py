@@ -19,7 +19,6 @@ from typing import Final, NamedTuple
 
 from peer.tasks import Loop, Scope, interrupted_by
 from peer.trackers import Trackers, adapted
-from tracker_raft.client.features import if_supported
 from tracker_raft.client.transport.outages import NO_ANSWER, Trouble, reporting_outages
 from tracker_raft.errors import NotFound, P2PError
 from tracker_raft.protocol.swarm import JOINED_MAX
@@ -41,8 +40,6 @@ CALL_DEADLINE_S: Final = 5.0
 LEAVE_DEADLINE_S: Final = 1.0
 GATHER_S: Final = 0.25
 """The time for which :meth:`PeerLease.join_later` collects contents."""
-OLD_TRACKERS_S: Final = 60.0
-"""The time after which a peer tries ``join_many`` again at trackers that did not support it."""
 JOINS_MAX: Final = JOINED_MAX
 """The most swarms that the peer joins again, or leaves, between two renewals of its lease."""
 
@@ -89,7 +86,6 @@ class PeerLease:
         self._contents: dict[bytes, bool] = {}
         self._unlisted: dict[bytes, None] = {}
         """The served contents whose swarms the loop must join, as after a lost lease."""
-        self._joins_singly_until_s = -math.inf
         self._stale: set[bytes] = set()
         """Swarms that may still list this peer, although it has left them."""
         self._loop: Loop | None = None
@@ -208,10 +204,7 @@ class PeerLease:
             self._covered_until_s = asked_s + covered_s(self._granted_s, self._lease_s)
 
     def invite(self, peers: Sequence[str], token: bytes) -> None:
-        """Ask peers that cannot be reached to connect to this one and to present ``token``.
-
-        Raises :class:`UnknownOperation` if the trackers do not support invitations.
-        """
+        """Ask peers that cannot be reached to connect to this one and to present ``token``."""
         self._trackers.invite(peers, self._place.address, token)
 
     def close(self) -> None:
@@ -240,10 +233,7 @@ class PeerLease:
     def _join(self, contents: Sequence[bytes], complete: bool) -> Sequence[bytes]:
         """Join the swarms of the first ``contents``, at least one, and return those."""
         asked_s, place = self._scope.now_s(), self._place
-        granted_s, count = self._join_many(contents, place, complete) or (
-            self._join_one(contents[0], place, complete),
-            1,
-        )
+        granted_s, count = self._join_many(contents, place, complete)
         with self._lock:
             self._listed_at = place
             if self._has_ended():  # the join took that long
@@ -253,10 +243,8 @@ class PeerLease:
 
     def _join_many(
         self, contents: Sequence[bytes], place: _Place, complete: bool
-    ) -> tuple[float, int] | None:
-        """Return the granted time and the number of joined swarms, or None for older trackers."""
-        if self._scope.now_s() < self._joins_singly_until_s:
-            return None
+    ) -> tuple[float, int]:
+        """Return the granted time and the number of joined swarms."""
         join = partial(
             self._trackers.join_many,
             *(self._peer, place.address, contents),
@@ -264,28 +252,11 @@ class PeerLease:
             zone=place.zone,
             lease_s=self._lease_s,
         )
-        with if_supported():
-            with suppress(NotFound):
-                return join(continues=len(self._contents) > len(self._unlisted))
-            with self._lock:
-                self._lose_all()
-            return join()
-        self._joins_singly_until_s = self._scope.now_s() + OLD_TRACKERS_S
-        return None
-
-    def _join_one(self, content: bytes, place: _Place, complete: bool) -> float:
-        """Join one swarm before cluster version 8, and return the granted time.
-
-        If the lease has expired, a join silently opens a new one that lacks the other contents. So
-        the lease is renewed first, unless a tracker has just confirmed it.
-        """
-        is_old = self._scope.now_s() - self._renewed_s > min(RETRY_S, self._pause_s)
-        if self._contents and is_old:
-            self._renew(deadline_s=None)  # with the patience of the join
-        address, zone = place
-        return self._trackers.join(
-            self._peer, address, content, complete=complete, zone=zone, lease_s=self._lease_s
-        )
+        with suppress(NotFound):
+            return join(continues=len(self._contents) > len(self._unlisted))
+        with self._lock:
+            self._lose_all()
+        return join()
 
     def _renew(self, deadline_s: float | None = CALL_DEADLINE_S) -> None:
         asked_s = self._scope.now_s()

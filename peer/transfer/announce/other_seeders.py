@@ -20,7 +20,7 @@ from peer.transfer.swarm.reach import not_to_be_dialled
 from tracker_raft.client.decoding import read_key
 from tracker_raft.client.transport.outages import NO_ANSWER
 from tracker_raft.config import Address
-from tracker_raft.errors import NotFound, P2PError, UnknownOperation
+from tracker_raft.errors import NotFound, P2PError
 from tracker_raft.protocol.operation import Level
 from tracker_raft.protocol.swarm import Peers
 from tracker_raft.support.awaiting import Polls
@@ -152,10 +152,7 @@ class _Census:
     def _leases(self) -> dict[str, tuple[int, int]] | None:
         """Return the last renewal and the length of each lease, if the trackers show them."""
         asked = Peers(self._content, PEERS_ASKED, leases=True)
-        try:
-            reply = self._trackers.call(asked, level=Level.LOCAL, deadline_s=COPIES_DEADLINE_S)
-        except UnknownOperation:
-            return None
+        reply = self._trackers.call(asked, level=Level.LOCAL, deadline_s=COPIES_DEADLINE_S)
         return read_key(asked, reply, "leases", _decoded) if "leases" in reply.body else None
 
 

@@ -38,7 +38,7 @@ class PeerFinder:
     content, only peers with this peer's own key are of use.
 
     If ``own`` has a zone, the fetching peers of that zone are in an order that all of them share
-    (:mod:`peer.transfer.swarm.zone_order`). Older trackers give none, so the names decide.
+    (:mod:`peer.transfer.swarm.zone_order`).
     """
 
     PEERS_MAX = 50

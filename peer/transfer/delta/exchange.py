@@ -31,10 +31,10 @@ class RunDelta(NamedTuple):
     def is_all_here(self) -> bool:
         return not any(plan.lacking for plan in self.plans)
 
-    def request(self, content: bytes, queue: bool, *, xor: bool) -> GetDelta:
+    def request(self, content: bytes, queue: bool) -> GetDelta:
         parts = tuple(encode_parts(plan.lacking) for plan in self.plans)
         first, count = self.spans[0].piece, len(self.spans)
-        return GetDelta(content, first, count, queue, parts, self.base, xor)
+        return GetDelta(content, first, count, queue, parts, self.base, xor=True)
 
     def sizes(self, result: Result) -> Sequence[int]:
         """Return the payload size of each piece from the reply to :meth:`request`. Raises

@@ -4,7 +4,6 @@ Rules
 -----
 * Each is made once for all who ask while it is in the cache. A patch that arrived and gave a right
   piece is in the cache as well, so it is passed on.
-* Only a peer that asks for XOR patches gets them. Any peer may get the other kind.
 * The work for a request is linear in the pieces that it names, and all requests together take
   :data:`WORKERS` cores at most.
 * Requests that wait on a connection are prepared meanwhile, so one connection uses many cores.
@@ -37,7 +36,7 @@ from peer.transfer.delta.parts import (
     make_patch,
     reference_into,
 )
-from peer.transfer.delta.xor_patch import apply_xor_patch, is_xor_patch, make_xor_patch
+from peer.transfer.delta.xor_patch import make_xor_patch
 from tracker_raft.errors import P2PError
 
 CACHE_BYTES_MAX: Final = 16 * 1024 * 1024
@@ -96,14 +95,12 @@ class DeltaSender:
         parts: Sequence[Part],
         named: bytes,
         base: Base,
-        *,
-        xor: bool,
     ) -> None:
         """Start making the patch that :meth:`payload` will need in the background, if a core is
         free."""
         if any(part.source < NOWHERE for part in parts):
-            key = _key(content.id, span, named, parts, xor=xor)
-            self._prepare(key, partial(_patch, self._buffers, content, span, parts, base, xor=xor))
+            key = _key(content.id, span, named, parts)
+            self._prepare(key, partial(_patch, self._buffers, content, span, parts, base))
 
     def base(self, content: bytes) -> Base | None:
         for find in self._finders:
@@ -118,25 +115,21 @@ class DeltaSender:
         parts: Sequence[Part],
         named: bytes,
         base: Base | None,
-        *,
-        xor: bool,
     ) -> list[Span] | list[bytes]:
         """Return what to send for ``parts`` of a piece: a patch, or else their spans in the
         content.
 
         ``named`` is the content id of the receiver's base, and ``base`` has its files if they are
-        here. ``xor`` says that the receiver can apply XOR patches. Raises what :meth:`Content.read`
+        here. Raises what :meth:`Content.read`
         raises.
         """
         patch = None
         if named and any(part.source < NOWHERE for part in parts):
+            key = _key(content.id, span, named, parts)
             if base is None:
-                patch = self._passed_on(content, span, parts, named, xor=xor)
+                patch = self._cached(key)
             else:
-                key = _key(content.id, span, named, parts, xor=xor)
-                patch = self._once(
-                    key, partial(_patch, self._buffers, content, span, parts, base, xor=xor)
-                )
+                patch = self._once(key, partial(_patch, self._buffers, content, span, parts, base))
         if patch:
             return [patch]
         return [span._replace(offset=span.offset + one.offset, length=one.length) for one in parts]
@@ -146,19 +139,7 @@ class DeltaSender:
     ) -> None:
         """Cache a received patch that produced a verified piece, so that other peers can get it
         too."""
-        self._keep(_key(content, span, named, parts, xor=is_xor_patch(patch)), patch)
-
-    def _passed_on(
-        self, content: Content, span: Span, parts: Sequence[Part], named: bytes, *, xor: bool
-    ) -> bytes | None:
-        """Return a cached patch of a kind that the receiver can apply, or None."""
-        key = _key(content.id, span, named, parts)
-        patch = self._cached(_key(content.id, span, named, parts, xor=True))
-        if not patch:
-            return self._cached(key)
-        if xor or not is_xor_patch(patch):
-            return patch
-        return self._once(key, partial(_converted, self._buffers, content, span, parts, patch))
+        self._keep(_key(content, span, named, parts), patch)
 
     def _prepare(self, key: bytes, make: Callable[[], bytes]) -> None:
         """Run ``make`` in the background, and cache its result under ``key``. An error is dropped,
@@ -203,10 +184,8 @@ class DeltaSender:
                 self._cache_bytes -= len(self._cache.popitem(last=False)[1]) + ENTRY_BYTES
 
 
-def _key(
-    content: bytes, span: Span, base: bytes, parts: Sequence[Part], *, xor: bool = False
-) -> bytes:
-    asked = bytes([xor]) + content + span.piece.to_bytes(8) + base + encode_parts(parts)
+def _key(content: bytes, span: Span, base: bytes, parts: Sequence[Part]) -> bytes:
+    asked = content + span.piece.to_bytes(8) + base + encode_parts(parts)
     return hashlib.sha256(asked).digest()
 
 
@@ -227,7 +206,7 @@ def _joined(
 
 
 def _patch(
-    buffers: Buffers, content: Content, span: Span, parts: Sequence[Part], base: Base, *, xor: bool
+    buffers: Buffers, content: Content, span: Span, parts: Sequence[Part], base: Base
 ) -> bytes:
     """Make a patch for ``parts`` of a piece against ``base``. Return empty bytes if it is of no
     use."""
@@ -237,22 +216,11 @@ def _patch(
         if not 0 < len(reference) == expected:  # else a file of the base has changed
             return b""
         data = _joined(content, span, parts, buffer[: span.length])
-        patch = make_xor_patch(data, reference) if xor else None
+        patch = make_xor_patch(data, reference)
         if patch is None or len(patch) > IN_STEP * len(data):
             other = make_patch(data, reference)
             patch = other if patch is None else min(patch, other, key=len)
     return _if_useful(patch, parts)
-
-
-def _converted(
-    buffers: Buffers, content: Content, span: Span, parts: Sequence[Part], xor_patch: bytes
-) -> bytes:
-    """Convert an XOR patch into a Zstandard patch. That needs no base, because XOR leads back to
-    the old bytes."""
-    with buffers.lend(span.length) as piece:
-        data = _joined(content, span, parts, piece)
-        reference = apply_xor_patch(xor_patch, data)
-        return b"" if reference is None else _if_useful(make_patch(data, reference), parts)
 
 
 def _if_useful(patch: bytes, parts: Sequence[Part]) -> bytes:

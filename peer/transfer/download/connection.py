@@ -169,7 +169,7 @@ class BorrowedConnection:
             raise
         self._features = self._link.features
         # Within one machine there is no link to share, and waiting costs more than it gains.
-        self._takes_turns = "turns" in self._features and not self.stays_here
+        self._takes_turns = not self.stays_here
         if self._number:  # read the replies now: the pool can then keep the connection
             self._early_greeting = self._receive_greeting()
 
@@ -191,7 +191,7 @@ class BorrowedConnection:
             and task.pieces_max <= EARLY_MANIFEST_PIECES
             and self._is_far(link)
         )
-        manifest = self._manifest_request(link, task.earlier) if self._asks_manifest else b""
+        manifest = self._manifest_request(task.earlier) if self._asks_manifest else b""
         zone = own.zone if own.address else ""
         have = Have(task.content, follow=True, address=own.address, zone=zone, runs=True)
         return manifest + self._encode(have)
@@ -275,14 +275,13 @@ class BorrowedConnection:
                 self._task.wake()
 
     def _request_manifest(self, bases: Sequence[Manifest]) -> _Received:
-        self._send(self._manifest_request(self._connected(), bases))
+        self._send(self._manifest_request(bases))
         return self._receive_manifest(self._number, self._frame())
 
-    def _manifest_request(self, link: PeerConnection, bases: Sequence[Manifest]) -> bytes:
-        """Encode a request for the manifest. One that goes with the hello names its ``bases``
-        before the peer's features are known, because an older peer ignores them."""
+    def _manifest_request(self, bases: Sequence[Manifest]) -> bytes:
+        """Encode a request for the manifest."""
         content, tls = self._task.content, self._task.tls
-        self._bases = bases if "difference" in link.features or not link.features else ()
+        self._bases = bases
         key = "" if tls is None else tls.tickets.holder.key
         named = tuple(
             (one.id, messages.proof(messages.secret_of(one.encode()), content, key))

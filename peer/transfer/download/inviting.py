@@ -19,7 +19,6 @@ from peer.transfer.download.interfaces import Announcer, PieceServer
 from peer.transfer.download.pool import PeerPool
 from peer.transfer.protocol.channel import Channel
 from peer.transfer.swarm.known_peers import INVITE_S
-from tracker_raft.client.features import is_too_old
 from tracker_raft.errors import P2PError
 from tracker_raft.protocol.swarm import TOKEN_BYTES
 
@@ -43,15 +42,12 @@ class Inviter:
         self._seeder = seeder
         self._token = secrets.token_bytes(TOKEN_BYTES)
         self._asking: Future[None] | None = None
-        self._in_vain = False
-        """Whether the trackers turned out not to support invitations."""
         seeder.accept_invited(self._token, take)
 
     @property
     def is_free(self) -> bool:
         """Whether :meth:`ask` may be called: one request to the trackers at a time."""
-        asking = self._asking is not None and not self._asking.done()
-        return not asking and not self._in_vain
+        return self._asking is None or self._asking.done()
 
     def ask(self, peers: Sequence[str]) -> None:
         """Invite these peers in the background."""
@@ -65,7 +61,6 @@ class Inviter:
             with interrupted_by(self._scope.cancel):
                 self._lease.invite(peers, self._token)
         except P2PError as error:  # they are invited again later
-            self._in_vain |= is_too_old(error)
             _log.debug("%d peers were not invited: %s", len(peers), error)
         except Exception as error:  # noqa: BLE001  # a download does not depend on it
             BOUNDARY.met("inviting peers", error)

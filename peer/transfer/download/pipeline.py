@@ -142,7 +142,7 @@ class DownloadConnection(BorrowedConnection):
             swarm = self._task.swarm
             queue = swarm.in_crowd and self._takes_turns
             frugal = swarm.in_crowd or self._task.down.limited  # a crowd passes patches on
-            if len(self._pending) > 1 and "cancel" in self._features:
+            if len(self._pending) > 1:
                 cancelled = self._cancel_unneeded(in_crowd=queue)
             if self._is_base_new:
                 return None  # the manifest has arrived a moment ago
@@ -199,7 +199,7 @@ class DownloadConnection(BorrowedConnection):
             plain = GetPieces(content, run.first, run.count, queue)
             return messages.encode_request(pending.number, plain)
         ticket = self._new_ticket(delta.base) if delta.base else b""
-        request = delta.request(content, queue, xor="xor" in self._features)
+        request = delta.request(content, queue)
         return ticket + messages.encode_request(pending.number, request)
 
     def _cancel_unneeded(self, *, in_crowd: bool) -> list[int]:
@@ -348,7 +348,7 @@ class DownloadConnection(BorrowedConnection):
 
     @property
     def _is_base_new(self) -> bool:
-        return "delta" in self._features and self._exchange is None and bool(self._task.deltas)
+        return self._exchange is None and bool(self._task.deltas)
 
     def _begin_deltas(self) -> None:
         """Learn whether the base has anything in common with the content. No request is

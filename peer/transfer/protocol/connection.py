@@ -172,12 +172,8 @@ class PeerConnection:
         self.round_trip_s = min(self.round_trip_s or took_s, took_s)
 
     def end_use(self) -> bool:
-        """Release the connection at the peer, and return whether it may be used again.
-
-        A peer without that feature would keep announcing, and would not give the connection's place
-        to a newcomer.
-        """
-        if self._is_aborted or "release" not in self.features:
+        """Release the connection at the peer, and return whether it may be used again."""
+        if self._is_aborted:
             return False
         self.was_used, frame = True, messages.encode_request(0, messages.Release())
         try:

@@ -43,6 +43,8 @@ from tracker_raft.protocol.swarm import check_token
 from tracker_raft.support.checks import INTEGER_MAX, LABEL_BYTES_MAX, check_text
 
 CANCELS_MAX = 1024
+FEATURES = ("news", "cancel", "turns", "delta", "xor", "release", "difference")
+"""The features that every peer offers in its reply to a hello, from release 0.10.0 on."""
 FEATURES_MAX = 64
 PARTS_MAX = 2048
 """The most parts of pieces in one delta request. They fill half a frame."""
@@ -204,8 +206,8 @@ class GetOutline(Operation, frozen=True):
 class GetDelta(GetPieces, frozen=True):
     """Requests only ``parts`` of each piece (:mod:`peer.transfer.delta.parts`); otherwise as
     :class:`GetPieces`. Reply: ``{"bytes": n, "sizes": [...]}``, then a payload for each piece: its
-    parts, or a shorter patch against the content ``base``. With ``xor`` that may be an XOR patch
-    (:mod:`peer.transfer.delta.xor_patch`)."""
+    parts, or a shorter patch against the content ``base``. That may be an XOR patch
+    (:mod:`peer.transfer.delta.xor_patch`), which the request accepts by ``xor``."""
 
     op: ClassVar[str] = "delta"
     parts: tuple[bytes, ...] = ()
@@ -415,7 +417,10 @@ def parse_hello(result: Result) -> tuple[str, frozenset[str]]:
     features = result.get("features", ())
     if not isinstance(features, list | tuple) or len(features) > FEATURES_MAX:
         raise BadRequest(f"features is {type(features).__name__}, expected up to {FEATURES_MAX}")
-    return peer, frozenset(check_text("feature", word, LABEL_BYTES_MAX) for word in features)
+    offered = frozenset(check_text("feature", word, LABEL_BYTES_MAX) for word in features)
+    if not offered.issuperset(FEATURES):
+        raise BadRequest("it runs a release before 0.10.0; upgrade it")
+    return peer, offered
 
 
 class HaveAnswer(NamedTuple):

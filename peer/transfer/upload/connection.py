@@ -26,6 +26,7 @@ from peer.transfer.delta.parts import decode_parts
 from peer.transfer.protocol import messages
 from peer.transfer.protocol.channel import Channel
 from peer.transfer.protocol.messages import (
+    FEATURES,
     Cancel,
     GetDelta,
     GetManifest,
@@ -52,6 +53,7 @@ from tracker_raft.errors import (
     LocalError,
     NotFound,
     P2PError,
+    Unsupported,
 )
 from tracker_raft.identity.principal import Principal
 from tracker_raft.protocol import wire
@@ -88,8 +90,6 @@ CLEAR_REFUSAL = "this peer serves only peers with a certificate of its cluster"
 SENT_LAST = 8
 """The number of sent runs that a connection remembers for the file monitor. A peer sends no more
 requests ahead, so a run that it refused is among them."""
-FEATURES = ("news", "cancel", "turns", "delta", "xor", "release", "difference")
-"""The optional protocol features that this version offers in its hello."""
 
 _log = logging.getLogger(__name__)
 
@@ -426,8 +426,8 @@ class UploadConnection:
             self._host.end_turn(self)
 
     def _features(self) -> list[str]:
-        """Return the protocol features to offer in the hello. Long runs are left out if a program
-        has lowered the limit for runs."""
+        """Return the protocol features to offer in the hello. Long runs are left out under a lower
+        limit for runs."""
         serves_long_runs = self._tuning.run_bytes_max >= RUN_BYTES_MAX
         return [*FEATURES, "long"] if serves_long_runs else list(FEATURES)
 
@@ -611,6 +611,8 @@ class UploadConnection:
     ) -> tuple[dict[str, object], list[Span | bytes]]:
         """Return the result and the payload of the reply to a delta request. A base that the peer
         may not read is treated as one that is not here."""
+        if not request.xor:
+            raise Unsupported("the asking peer runs a release before 0.10.0; upgrade it")
         deltas, named = self._host.deltas, request.base
         if named and self._access is not None and not self._access.allows(named):
             named = b""
@@ -619,10 +621,10 @@ class UploadConnection:
             for span, encoded in self._ahead(content, request):
                 with contextlib.suppress(BadRequest):  # raised again when it is answered
                     parts = decode_parts(encoded, span.length)
-                    deltas.prepare_payload(content, span, parts, named, base, xor=request.xor)
+                    deltas.prepare_payload(content, span, parts, named, base)
         for span, encoded in zip(spans, request.parts, strict=True):
             parts = decode_parts(encoded, span.length)
-            found = deltas.payload(content, span, parts, named, base, xor=request.xor)
+            found = deltas.payload(content, span, parts, named, base)
             sizes.append(sum(one.length if isinstance(one, Span) else len(one) for one in found))
             payload += found
         return {"bytes": sum(sizes), "sizes": sizes}, payload

@@ -16,9 +16,8 @@ from peer.files.shared_files import Content
 from peer.transfer.announce.publishing import move_tag, publishing
 from peer.transfer.watching.records import Recorder
 from tracker_raft.client.calls.publishing import publish_after, publish_if, with_other_mark
-from tracker_raft.client.features import META_FEATURE, supports
 from tracker_raft.client.tracker_client import TrackerClient
-from tracker_raft.errors import Busy, Conflict, NotFound, Unavailable, Unsupported
+from tracker_raft.errors import Busy, Conflict, NotFound, Unavailable
 from tracker_raft.protocol.batches import NextVersions
 from tracker_raft.protocol.fields import check_tag
 from tracker_raft.protocol.meta import LIVE_KEY, meta_text
@@ -44,13 +43,7 @@ class NameLost(Conflict):
 
 
 def require_free(client: TrackerClient, name: str) -> None:
-    """Raise :class:`Conflict` if ``name`` is pushed or placed, and :class:`Unsupported` if the
-    trackers cannot guard a write."""
-    if not supports(client, META_FEATURE):
-        raise Unsupported(
-            "watching needs cluster version 7, or it could replace another's version; nothing was "
-            "shared. Upgrade the trackers, or share without watching"
-        )
+    """Raise :class:`Conflict` if ``name`` is pushed or placed."""
     if why := _why_kept(client, name) or _running_push(client, name):
         raise NotWatchable(f"{why}; nothing was shared. Watch the files under another name")
 

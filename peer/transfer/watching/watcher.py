@@ -48,7 +48,7 @@ from peer.transfer.watching.tree import Tree
 from peer.transfer.watching.versions import Versions
 from tracker_raft.errors import BadRequest, Forbidden, LocalError, P2PError
 from tracker_raft.protocol.fields import check_new_name
-from tracker_raft.protocol.meta import given_meta
+from tracker_raft.protocol.meta import checked_meta, given_meta
 from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.backoff import backoff_s
 from tracker_raft.support.output.last_resort import always_heard
@@ -148,7 +148,7 @@ class Watcher:
         self._logs = Logs(self._top, start.logs)
         self._in_use = InUse(self._logs, is_live=self.is_live)
         require_free(self._client, self._name)
-        self._client.require_meta(self._meta)
+        checked_meta(self._meta)
         address = self._service.start().address  # fail before hashing, which takes long
         self._events, self._scope = DirectoryWatch(self._woken.set), self._service.child_scope()
         try:

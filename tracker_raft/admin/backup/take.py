@@ -26,7 +26,6 @@ from pathlib import Path
 from typing import Any, BinaryIO
 
 from tracker_raft.admin.backup.wording import naming_arguments
-from tracker_raft.client.features import if_supported
 from tracker_raft.client.tracker_client import AddressesOrCluster, TrackerClient
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Deadline
@@ -155,8 +154,7 @@ def write_backup(
 def _note(client: TrackerClient, head: BackupHead) -> None:
     """Record the backup in the cluster. It is good all the same if that fails."""
     try:
-        with if_supported():
-            client.call(NoteBackup(int(head.made_s), head.index), deadline_s=NOTE_S)
+        client.call(NoteBackup(int(head.made_s), head.index), deadline_s=NOTE_S)
     except P2PError as error:
         log.warning("the backup is complete, but the cluster may not have recorded it: %s", error)
 

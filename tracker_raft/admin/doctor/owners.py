@@ -7,7 +7,6 @@ from contextlib import suppress
 from typing import Final
 
 from tracker_raft.admin.doctor.diagnosis import Diagnosis, warning
-from tracker_raft.client.features import is_too_old
 from tracker_raft.client.results import KeyState
 from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.errors import Forbidden, NotFound, P2PError
@@ -32,7 +31,7 @@ def check_owners(client: TrackerClient) -> list[Diagnosis]:
                     if member.role is NamespaceRole.OWNER:
                         owned.setdefault(member.key, []).append(namespace.name)
     except P2PError as error:
-        if isinstance(error, Forbidden) or is_too_old(error):
+        if isinstance(error, Forbidden):
             return []
         why = f"the owners' keys were not checked: {error}"
         return [warning("certificates", why, "an answer", "Run doctor again")]

@@ -12,33 +12,20 @@ Checks = Mapping[str, str]
 passed."""
 WITHHELD: Final = "reason withheld"
 """The text that unauthenticated callers get in place of the reason why a health check failed."""
-STALE_NAME_S: Final = 40.0
-"""The time for which a host name may still lead to an old address: the 30 s of Kubernetes' DNS
-cache, and one attempt to connect."""
 
 
 def missing_links(
-    unlinked: Collection[str],
-    *,
-    leader: str,
-    leader_links: Collection[str] | None,
-    met: Collection[str],
-    uptime_s: float,
+    unlinked: Collection[str], *, leader: str, leader_links: Collection[str] | None
 ) -> str:
     """Why the loss of ``leader`` could leave this tracker without a majority; empty: it could not.
 
     ``unlinked``: the other members that have no link with it. Those that the leader does not reach
-    either are down, and do not count. ``leader_links`` is None for a leader before 0.5.0, which
-    does not say. Then a member counts until this run has ``met`` it, or no name can be stale.
+    either are down, and do not count. ``leader_links`` is None until the leader has said them.
     """
-    if leader_links is not None:
-        missing = [node for node in unlinked if node in leader_links or node == leader]
-        why = f"which the leader {leader} reaches"
-    else:
-        is_new = uptime_s < STALE_NAME_S
-        missing = [node for node in unlinked if is_new and node not in met]
-        why = f"which the leader {leader} may reach; it waits up to {STALE_NAME_S:.0f} s"
-    return f"it has no connection to {', '.join(missing)}, {why}" if missing else ""
+    reached = unlinked if leader_links is None else {leader, *leader_links}
+    missing = ", ".join(node for node in unlinked if node in reached)
+    how = "may reach" if leader_links is None else "reaches"
+    return missing and f"it has no connection to {missing}, which the leader {leader} {how}"
 
 
 def respond(checks: Checks, *, excluded: Sequence[str] = (), reasons: bool = True) -> Response:

@@ -1,7 +1,7 @@
 """The reports that trackers send each other once a second, so that each can show the whole cluster.
 Pure.
 
-A report travels with the ping of a link. Releases before 0.2.0 neither send nor read one. The ping
+A report travels with the ping of a link. The ping
 also measures the round trip: it has the sender's time, and the other side's next ping returns it
 with the time for which it was held.
 """
@@ -152,7 +152,7 @@ class MemberReports:
         return None if last is None else last.report
 
     def links(self, node: str) -> tuple[str, ...] | None:
-        """The trackers that ``node`` is linked with; None: it does not say, as before 0.5.0."""
+        """The trackers that ``node`` is linked with; None before its first ping."""
         last = self._pings.get(node)
         return None if last is None else last.links
 

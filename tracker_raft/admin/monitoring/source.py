@@ -134,8 +134,6 @@ class TrackerParts:
             [node for node in view.members if node != own and node not in view.linked],
             leader=view.leader,
             leader_links=reports.links(view.leader),
-            met=self.links.met,
-            uptime_s=self.uptime_ms() / 1000,
         )
 
     def has_caught_up(self, reports: MemberReports) -> bool:

@@ -73,7 +73,7 @@ def names(
             tagged = {f"{name}@{tag}" for one in kept for tag, _ in one.tags if tags}
             return [*sorted(tagged), *(one.versioned for one in reversed(kept) if versions)]
         found = next_segments(typed, page)
-        with suppress(P2PError):  # older trackers know no origins
+        with suppress(P2PError):  # the names are found, and origins are a bonus
             bound = ask(Origins(typed, limit=PAGE), _bound_names)
             found |= {segment_of(typed, one) for one in bound if not is_repo(one)}
     return [one if one.endswith("/") else one + ending for one in sorted(found)]

@@ -1,4 +1,4 @@
-"""Prepares writes whose conditions older trackers cannot check.
+"""Prepares writes whose conditions trackers of 0.10.0 cannot check.
 
 Trackers confirm the feature only once the cluster version has risen. All of them have it then, so
 it does not matter which one gets the write.
@@ -10,7 +10,6 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
-from tracker_raft.client.features import CONDITIONS_FEATURE, if_supported, supports
 from tracker_raft.client.references import (
     Lookups,
     Reference,
@@ -19,6 +18,8 @@ from tracker_raft.client.references import (
     record_of,
     reference_of,
 )
+from tracker_raft.errors import UnknownOperation, Unsupported
+from tracker_raft.protocol.batches import NextVersions
 from tracker_raft.protocol.files import conditions_unsupported
 
 if TYPE_CHECKING:
@@ -59,7 +60,7 @@ def target_of(
     if not is_record(given):
         return Target(reference_of(given), b"", deadline_s)
     record, deadline = record_of(given), client._deadline(deadline_s)
-    if _checks_conditions(client, deadline.rest()):
+    if checks_conditions(client, deadline.rest()):
         return Target(record.versioned, bytes(record.content), deadline.rest())
     if may_be_gone:
         current_reference(client, record, deadline.rest())
@@ -70,7 +71,7 @@ def target_of(
 
 def require_conditions(client: Writer, deadline_s: Duration | None = None) -> None:
     """Raise :class:`Unsupported` unless the cluster has ``publish_if`` and ``remove_if``."""
-    if not _checks_conditions(client, deadline_s):
+    if not checks_conditions(client, deadline_s):
         raise conditions_unsupported()
 
 
@@ -78,14 +79,16 @@ def require_conditions(client: Writer, deadline_s: Duration | None = None) -> No
 def conditionally(client: Writer, deadline_s: Duration | None) -> Iterator[None]:
     """Run a block that sends one of those operations, or raise :class:`Unsupported`."""
     require_conditions(client, deadline_s)
-    with if_supported():
+    try:
         yield
-        return
-    client._checks_conditions = False  # the cluster was restored from an older backup
-    raise conditions_unsupported()
+    except UnknownOperation, Unsupported:  # the cluster was restored from an older backup
+        client._checks_conditions = False
+        raise conditions_unsupported() from None
 
 
-def _checks_conditions(client: Writer, deadline_s: Duration | None) -> bool:
-    if not client._checks_conditions and supports(client, CONDITIONS_FEATURE, deadline_s):
-        client._checks_conditions = True
+def checks_conditions(client: Writer, deadline_s: Duration | None = None) -> bool:
+    """Return whether the cluster has version 12. A yes is remembered."""
+    if not client._checks_conditions:
+        reply = client.call(NextVersions(()), deadline_s=deadline_s)
+        client._checks_conditions = reply.body.get("conditions") is True
     return client._checks_conditions

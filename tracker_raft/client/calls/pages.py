@@ -43,7 +43,7 @@ def pages[T](
 
 
 def name_cursor(body: dict[str, Any]) -> tuple[str, ...]:
-    """Return the last name that a page of a search has examined. An older tracker sends none."""
+    """Return the last name that a page of a search has examined."""
     return (check_name(body["after"]),) if "after" in body else ()
 
 

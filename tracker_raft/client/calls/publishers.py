@@ -9,7 +9,6 @@ from itertools import islice
 from typing import Any, Final
 
 from tracker_raft.client.decoding import read_reply
-from tracker_raft.client.features import if_supported
 from tracker_raft.client.page_results import Page
 from tracker_raft.client.results import NamespaceMember
 from tracker_raft.client.transport.call import Reply
@@ -227,9 +226,7 @@ class PublisherCalls:
         for tag in tags if records else ():
             with suppress(NotFound):
                 records.append(self.lookup(f"{name}@{tag}", deadline_s=end.rest()))
-        chain: Sequence[PublisherList] = ()
-        with if_supported():  # trackers of an earlier release
-            chain = self.publisher_lists(namespace_of(name), deadline_s=end.rest())
+        chain = self.publisher_lists(namespace_of(name), deadline_s=end.rest())
         return listing.signer_refusal(
             name,
             self._signed.unsigned(0),

@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING, Any, cast
 
 from tracker_raft.client.calls.conditions import conditionally
 from tracker_raft.client.decoding import read_reply
-from tracker_raft.client.features import META_FEATURE, supports
 from tracker_raft.client.results import Published
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Deadline
@@ -20,11 +19,9 @@ from tracker_raft.protocol.files import Publish, PublishIf
 from tracker_raft.protocol.meta import (
     LIVE_KEY,
     Meta,
-    checked_meta,
     given_meta,
     meta_of_text,
     meta_text,
-    meta_unsupported,
 )
 from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.arguments import (
@@ -45,21 +42,6 @@ class PublishingCalls:
     _write: Callable[..., Reply]
     lookup: Callable[..., FileRecord]
     identity: Any
-    _keeps_meta = False
-    """Whether the cluster has confirmed that it stores metadata. That stays true, because its
-    version never falls."""
-
-    def require_meta(self, meta: Meta | None, *, deadline_s: Duration | None = None) -> None:
-        """Refuse what :meth:`publish` would refuse about ``meta``, before any work is done.
-
-        Raises :class:`BadRequest` for invalid metadata, and :class:`Unsupported` for any metadata
-        if the cluster is below version 7. Without metadata it asks no tracker.
-        """
-        if not checked_meta(meta) or self._keeps_meta:
-            return
-        if not supports(self, META_FEATURE, deadline_s):
-            raise meta_unsupported()
-        self._keeps_meta = True
 
     def publish(
         self,
@@ -129,8 +111,6 @@ class PublishingCalls:
             replace=replace,
             meta=text,
         )
-        if text:
-            deadline_s = self._rest_after_check(meta, deadline_s)
         if expected is not None:
             return publish_if(cast("TrackerClient", self), operation, expected, None, deadline_s)
         try:
@@ -147,11 +127,6 @@ class PublishingCalls:
             return self._publish(again, deadline_s)
         again = with_other_mark(self, operation, published.file)
         return published if again is None else self._publish(again, deadline_s)
-
-    def _rest_after_check(self, meta: Meta | None, deadline_s: Duration | None) -> float:
-        deadline = self._deadline(deadline_s)
-        self.require_meta(meta, deadline_s=deadline.rest())
-        return deadline.rest()
 
     def _publish(self, operation: Publish, deadline_s: Duration | None) -> Published:
         reply = self._write(operation, deadline_s)
@@ -177,8 +152,6 @@ class PublishingCalls:
         """
         given = given_meta(meta)
         operation = PublishMany.of(files, meta_text(given))
-        if given:
-            deadline_s = self._rest_after_check(meta, deadline_s)
         reply = self._write(operation, deadline_s)
 
         def read(body: dict[str, Any]) -> tuple[Published, ...]:
@@ -246,5 +219,5 @@ def publish_if(
 
 def publish_after(client: PublishingCalls, operation: Publish, newest: int) -> Published:
     """Run ``operation`` only while ``newest`` is the name's newest version, or else raise
-    :class:`Conflict`. It needs cluster version 7. 0 sets no condition."""
+    :class:`Conflict`. 0 sets no condition."""
     return client._publish(copy.replace(operation, expected_newest=newest), None)

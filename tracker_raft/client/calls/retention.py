@@ -19,7 +19,6 @@ from tracker_raft.protocol.files import Versions
 from tracker_raft.protocol.operation import Level
 from tracker_raft.protocol.records import FileRecord
 from tracker_raft.protocol.retention import Retention, SetRetention, Tag, Untag
-from tracker_raft.protocol.wide_tags import explaining_older_trackers
 from tracker_raft.support.arguments import (
     Duration,
     in_seconds,
@@ -138,8 +137,7 @@ class RetentionCalls:
         return self._tag(move, deadline_s)
 
     def _tag(self, operation: Tag, deadline_s: Duration | None) -> Tagged:
-        with explaining_older_trackers(operation):
-            reply = self._write(operation, deadline_s)
+        reply = self._write(operation, deadline_s)
         return read_reply(operation, reply, Tagged)
 
     def untag(

@@ -3,7 +3,8 @@
 A call passes these modules on its way to the socket:
 
 1. :mod:`.requester` makes its attempts. Read it first. :mod:`.call` holds the state of the call,
-   and :mod:`.request_session` numbers it if it is a write.
+   and :mod:`.request_session` numbers it if it is a write. :mod:`.old_trackers` refuses a cluster
+   that would ignore some of its arguments.
 2. :mod:`.rotation` selects the tracker, and :mod:`.breaker` avoids those that have failed.
 3. :mod:`.connections` keeps the connections that the client needs, and :mod:`.dial` opens them.
 4. :mod:`.connection` carries many requests at once over a :mod:`.stream`. :mod:`.traffic` tells

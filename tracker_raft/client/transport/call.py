@@ -42,7 +42,7 @@ NUMBER_MIN = 1 << 31
 
 
 class ProtocolRefused(Unsupported):
-    """A tracker refuses this client's hello, which says nothing about any one operation. A repeat
+    """The trackers and this client cannot work together, whatever the operation. A repeat
     helps only after an upgrade."""
 
 

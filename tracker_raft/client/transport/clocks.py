@@ -91,7 +91,7 @@ def ask_unverified(address: Address, deadline: Deadline, config: ClientConfig) -
 
 
 def read_clock(address: Address, deadline: Deadline) -> TrackerClock | None:
-    """Ask a tracker for its clock. Return None if it does not tell, as before release 0.9.0. Raises
+    """Ask a tracker for its clock. Return None if it does not tell. Raises
     :class:`ConnectionLost` if it does not answer."""
     try:
         said = ask_unverified(address, deadline.within(ASK_S), ClientConfig())

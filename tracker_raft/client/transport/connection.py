@@ -41,11 +41,13 @@ from tracker_raft.config import ELECTION_TIMEOUT_MIN_S, PROTOCOL_VERSION, Addres
 from tracker_raft.errors import BadRequest, TooLarge
 from tracker_raft.identity.known_founding import KnownFounding
 from tracker_raft.protocol import founding, wire
+from tracker_raft.protocol.envelope import WIDE_TAGS
 from tracker_raft.protocol.founding import Founding
 from tracker_raft.support.lateness import PATIENCE_S
 from tracker_raft.support.output import log_format
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system.cancel import Cancel
+from tracker_raft.versions import SOFTWARE
 
 ROUND_TRIPS = 4.0
 """A tracker is pinged no earlier than after this many round trips."""
@@ -61,7 +63,8 @@ HELLO: wire.Message = {
     "id": 0,
     "op": "hello",
     "protocol": PROTOCOL_VERSION,
-    "features": ["members", "wide_tags", founding.FEATURE],
+    "release": SOFTWARE,
+    "features": ["members", WIDE_TAGS, founding.FEATURE],
 }
 _FRAME_ERRORS: Final = BadRequest.code, TooLarge.code
 
@@ -142,7 +145,7 @@ class TrackerConnection:
         """The longest that the tracker took to answer a ping, since someone set this to 0."""
         self.election_timeout_s = math.inf
         """The election time-out that the tracker is configured with. It is infinite until a hello
-        names it, which older releases do not."""
+        names it."""
         self.shown: object = None
         """The session whose secret was sent on this connection."""
         self.tend: Callable[[], float] = lambda: math.inf

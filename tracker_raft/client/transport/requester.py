@@ -63,6 +63,7 @@ from tracker_raft.client.transport.connection import Clogged, Recalled, TrackerC
 from tracker_raft.client.transport.connections import ConnectionKey, Connections
 from tracker_raft.client.transport.deadline import Clock, Deadline
 from tracker_raft.client.transport.dial import ConnectionLost, TlsClient
+from tracker_raft.client.transport.old_trackers import refuse_old_trackers
 from tracker_raft.client.transport.outages import are_reported
 from tracker_raft.client.transport.pacing import Pacing
 from tracker_raft.client.transport.request_session import RequestSession
@@ -81,6 +82,7 @@ from tracker_raft.errors import (
     P2PError,
     SessionExpired,
     Unavailable,
+    UnknownOperation,
     Unsupported,
     from_wire,
 )
@@ -176,6 +178,7 @@ class Requester:
         self.has_reached = False
         """Whether a tracker has ever accepted a connection, so that the addresses are probably
         right."""
+        self._is_new_enough = False
         self._unanswered_at_s = -math.inf
         self._policy = TimeoutPolicy(config)
 
@@ -203,15 +206,28 @@ class Requester:
             with interrupted_by(self._cancel()):
                 return self._owner.call(operation, deadline, level)
         if (kind := kind_of(operation)) is Kind.READ:
-            return self._carry(Call(operation, deadline, level or Level.LINEARIZABLE))
+            try:
+                reply = self._carry(Call(operation, deadline, level or Level.LINEARIZABLE))
+            except UnknownOperation:
+                self._check_release(deadline)
+                raise
+            self._check_release(deadline)
+            return reply
         if kind is not Kind.WRITE or isinstance(operation, OpenSession):
             return self._carry(Call(operation, deadline))
         session = self._session_for(operation, deadline, expired=None)
+        self._check_release(deadline)
         try:
             return self._write(operation, deadline, session)
         except SessionExpired:  # raised only if no attempt may have run
             session = self._session_for(operation, deadline, expired=session)
             return self._write(operation, deadline, session)
+
+    def _check_release(self, deadline: Deadline) -> None:
+        """Raise :class:`ProtocolRefused` if the trackers that have answered are too old."""
+        if self.rotation.may_be_too_old and not self._is_new_enough:
+            refuse_old_trackers(lambda read, level: self._carry(Call(read, deadline, level)))
+            self._is_new_enough = True
 
     def note_fleet(self, hosts: int) -> None:
         """Record the size of the fleet, which decides how often an outage is probed."""

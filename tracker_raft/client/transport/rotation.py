@@ -81,6 +81,8 @@ class Rotation:
         """Log index of the newest list of members."""
         self.is_open = False
         """Whether the last tracker that sent a hello serves every user of its machine."""
+        self.may_be_too_old = False
+        """Whether a tracker has sent a hello without its release, as all before 0.11.0 do."""
         self.on_hello: Callable[[Mapping[str, Any]], None] = lambda hello: None
         """The callback that gets the tracker's hello on each connection."""
         self.on_learned: Callable[[list[Address]], None] = lambda addresses: None
@@ -201,6 +203,7 @@ class Rotation:
         announced = message.get("ok")
         if isinstance(announced, dict):
             self.is_open = not announced.get("private")
+            self.may_be_too_old |= "release" not in announced
             self.on_hello(announced)
             self._announced(announced.get("trackers"), announced.get("members", 0))
         else:

@@ -4,8 +4,8 @@ A signature is for one version, so writers of one name race, and the nearest wou
 writer that has met others waits in the leader's queue (``server/write_queues.py``) before it signs.
 A writer that always wins meets nobody, so it also joins the queue for every eighth write of a name.
 
-The queue is advice. A writer waits there for half of its time at most. Without a queue, as with
-trackers before release 0.5.0, it pauses for a random time after each loss.
+The queue is advice. A writer waits there for half of its time at most. While the queue does not
+answer, it pauses for a random time after each loss.
 """
 
 from __future__ import annotations

@@ -103,10 +103,7 @@ def _state(found: Draining) -> str:
             f"copies to other hosts"
         )
     if found.unknown:
-        return (
-            f"the copies of {found.unknown[0]} are not known: its agent is starting, or runs a "
-            f"release before 0.3.0"
-        )
+        return f"the copies of {found.unknown[0]} are not known: its agent is starting"
     if not found.needed:
         return f"{found.host} is drained: the cluster needs none of its copies"
     return f"{found.host} is still needed for {first_few(found.needed)}"

@@ -6,13 +6,10 @@ from typing import Any
 
 from tracker_raft.cli.common import emit_json
 from tracker_raft.client.tracker_client import TrackerClient
-from tracker_raft.errors import Unsupported
-from tracker_raft.fleet.client.calls.steering import cluster_version
 from tracker_raft.fleet.client.history import why_failed
 from tracker_raft.fleet.client.release import Release
 from tracker_raft.origins.protocol.placed_repos import is_image, is_repo, repo_url
 from tracker_raft.support.output.printing import echo, print_table
-from tracker_raft.versions import RELEASES_SINCE, SOFTWARE_SINCE
 
 HEADS = "reference", "release", "version", "time", "by", "state", "notes"
 
@@ -21,7 +18,7 @@ def print_history(client: TrackerClient, name: str, as_json: bool) -> None:
     """Print the releases, oldest first. Raises :class:`NotFound` if ``name`` is not placed."""
     histories = client.releases(name)
     if not histories:
-        _check_recorded(client, name)
+        client.rollout(name)
     rows = [(reference, one) for reference, known in histories.items() for one in reversed(known)]
     if as_json:
         emit_json([release_json(*row) for row in rows])
@@ -29,8 +26,7 @@ def print_history(client: TrackerClient, name: str, as_json: bool) -> None:
         kind = "images" if is_image(name) else "repositories of the Hub"
         echo(f"{repo_url(name)} is placed, but {kind} have no history", err=True)
     elif not rows:
-        since = SOFTWARE_SINCE[RELEASES_SINCE]
-        echo(f"no release of {name} is recorded; trackers before {since} record none", err=True)
+        echo(f"no release of {name} is recorded", err=True)
     else:
         cells = [_cells(*row) for row in rows]
         is_only = [*histories] == [name]
@@ -40,17 +36,6 @@ def print_history(client: TrackerClient, name: str, as_json: bool) -> None:
 
 def release_json(reference: str, release: Release) -> dict[str, Any]:
     return {"name": reference, **release.to_dict()}
-
-
-def _check_recorded(client: TrackerClient, name: str) -> None:
-    version = cluster_version(client)
-    if version is not None and version < RELEASES_SINCE:
-        raise Unsupported(
-            f"the cluster is at version {version}, and records releases only from version "
-            f"{RELEASES_SINCE} on. Upgrade all trackers to release "
-            f"{SOFTWARE_SINCE[RELEASES_SINCE]} or later"
-        )
-    client.rollout(name)
 
 
 def _cells(reference: str, one: Release) -> tuple[str, ...]:

@@ -14,14 +14,13 @@ from tracker_raft.cli.near_names import near_names
 from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.cli.value_types import Duration, Parsed, time_option
 from tracker_raft.client.calls.arguments import OMITTED
-from tracker_raft.client.features import is_too_old
 from tracker_raft.client.references import reference_meant
 from tracker_raft.client.tracker_client import TrackerClient
-from tracker_raft.errors import BadRequest, NotFound, Unsupported
+from tracker_raft.errors import BadRequest, NotFound
 from tracker_raft.fleet.cli.agents_wait import wait_for_agents
-from tracker_raft.fleet.client.results import AgentRecord, Placement
+from tracker_raft.fleet.client.results import Placement
 from tracker_raft.fleet.client.waiting import is_unreachable
-from tracker_raft.fleet.protocol.agents import HOST_LABEL, LABELS_MAX, AgentState, join_labels
+from tracker_raft.fleet.protocol.agents import join_labels
 from tracker_raft.fleet.protocol.placements import COPIES_MAX, SOAK_MAX_MS, TTL_MAX_MS, TTL_MIN_MS
 from tracker_raft.fleet.protocol.turns import parse_at_once
 from tracker_raft.origins.protocol.image_names import image_meant
@@ -33,13 +32,9 @@ from tracker_raft.support.output.printing import echo, print_table
 from tracker_raft.support.output.units import duration, first_few, size
 from tracker_raft.support.system.streams import as_text
 from tracker_raft.support.values import labels_of
-from tracker_raft.versions import ROLLOUTS_SINCE, SOFTWARE_SINCE
 
 ALL = "all"
 NAMED_MAX = 20
-OWN_LABEL = "signers"
-"""The label by which agents of release 0.4.0 and later are recognised. An agent with an identity
-sets it if it has room for one more label."""
 _Function = TypeVar("_Function", bound=Callable[..., Any])
 
 
@@ -219,11 +214,11 @@ def _place(
         count = copies if isinstance(copies, int) else None
         put = partial(client.place, repo_url(name), on, count, ttl_s, soak_s=soak_s)
         ask = partial(_place_now_or_ahead, settings, put)
-        done = ask(at_once=at_once) if ttl_s is None else _preheat(ask, name, at_once)
-        has_labels = done.at_once and client.identity is not None
-        older = older_hosts(client.agents(), done.on) if has_labels else []
+        done = ask(at_once=at_once) if ttl_s is None else ask(fetch_only=True)
         after = _placements_of(client, name) if any(one.at_once for one in before) else []
-    for warning in _limit_warnings(before, after, done, at_once, older):
+    if done.fetch_only and at_once is not None:
+        echo("warning: --at-once has no effect, because a preheat only fetches", err=True)
+    for warning in _limit_warnings(before, after, done, at_once):
         echo(f"warning: {warning}", err=True)
     if warning := _soak_warning(before, done, soak_s):
         echo(f"warning: {warning}", err=True)
@@ -270,49 +265,9 @@ def _place_now_or_ahead(settings: Settings, ask: Callable[..., Placement], **how
     try:
         return ask(**how)
     except NotFound as missing:
-        try:
-            done = replace(ask(ahead=True, **how), is_pending=True)
-        except Unsupported as early:
-            if not is_too_old(early):
-                raise
-            raise NotFound(f"{missing.message}; {early.message}") from None
+        done = replace(ask(ahead=True, **how), is_pending=True)
         echo(f"warning: {_not_yet(settings, done, missing)}", err=True)
         return done
-
-
-def _preheat(ask: Callable[..., Placement], name: str, at_once: int | str | None) -> Placement:
-    """Place ``name`` by calling ``ask``, so that hosts only fetch it. An older cluster gets an
-    ordinary placement instead."""
-    try:
-        done = ask(fetch_only=True)
-    except Unsupported as error:
-        if not is_too_old(error):
-            raise
-        done = ask(at_once=at_once)
-        if not is_repo(name):
-            echo(
-                f"warning: hosts also run their switch commands for {name}. A preheat only fetches "
-                f"once all trackers run release {SOFTWARE_SINCE[ROLLOUTS_SINCE]} or later",
-                err=True,
-            )
-        return done
-    if at_once is not None:
-        echo("warning: --at-once has no effect, because a preheat only fetches", err=True)
-    return done
-
-
-def older_hosts(agents: Iterable[AgentRecord], on: str) -> list[str]:
-    """Return the hosts that match ``on`` and whose agents are too old to take turns. The trackers
-    do not know an agent's release, so this judges by its labels."""
-    wanted = labels_of(on).items()
-    return sorted(
-        one.host
-        for one in agents
-        if one.state is AgentState.LIVE
-        and wanted <= {**one.labels, HOST_LABEL: one.host}.items()
-        and OWN_LABEL not in one.labels
-        and len(one.labels) < LABELS_MAX
-    )
 
 
 def _limit_warnings(
@@ -320,16 +275,10 @@ def _limit_warnings(
     after: Iterable[Placement],
     done: Placement,
     asked: int | str | None,
-    older: list[str],
 ) -> Iterator[str]:
     """Yield warnings if the limit ``--at-once`` will not work as the user expects. ``before`` and
     ``after`` are the placements of the same reference around the change. ``asked`` is the limit
     that the user gave."""
-    if older:
-        yield (
-            f"agents before release 0.4.0 take no turn and switch at once. Upgrade these hosts, "
-            f"which seem to run one: {first_few(older, NAMED_MAX)}"
-        )
     if done.at_once and done.at_once != asked:
         yield (
             f"another placement of {done.name} has the limit --at-once {done.at_once}, which "

@@ -428,8 +428,7 @@ class Undone(AsJson):
 
 
 class AgentLease(float):
-    """The seconds that an agent's lease lasts, with the other keys of the reply to its report.
-    Trackers before release 0.9.0 send none of those."""
+    """The seconds that an agent's lease lasts, with the other keys of the reply to its report."""
 
     progress_s: float = 0.0
     """The least time until the next report of mere progress."""

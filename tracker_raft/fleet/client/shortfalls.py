@@ -6,7 +6,6 @@ from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 
-from tracker_raft.client.features import if_supported
 from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.errors import NotFound
 from tracker_raft.fleet.protocol.placements import has_files
@@ -27,15 +26,14 @@ class Shortfall:
 
 def shortfalls(client: TrackerClient, prefix: str = "") -> list[Shortfall]:
     """Return the versions with too few copies among the names that start with ``prefix``, each
-    once. Trackers of earlier releases report what they know. Errors of the trackers pass
+    once. Errors of the trackers pass
     through."""
     found: list[Shortfall] = []
-    with if_supported():
-        found += _of_placements(client, prefix)
-        found += [
-            Shortfall(one.name, one.version, one.wanted, one.held)
-            for one in client.missing_copies(prefix)
-        ]
+    found += _of_placements(client, prefix)
+    found += [
+        Shortfall(one.name, one.version, one.wanted, one.held)
+        for one in client.missing_copies(prefix)
+    ]
     found.sort(key=lambda one: (one.name, one.version, one.wanted))
     return [*{(one.name, one.version): one for one in found}.values()]
 

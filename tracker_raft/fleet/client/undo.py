@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-from tracker_raft.errors import BadRequest, Conflict, Unsupported
+from tracker_raft.errors import BadRequest, Conflict
 from tracker_raft.fleet.client.results import Rollout, Undone
 from tracker_raft.fleet.protocol.releases import ReleaseState
 from tracker_raft.origins.protocol.placed_repos import is_repo, repo_url
 from tracker_raft.protocol.fields import split_reference
 from tracker_raft.support.output.hints import quoted_command
-from tracker_raft.versions import ROLLOUTS_SINCE, SOFTWARE_SINCE
 
 
 def check_movable(reference: str) -> None:
@@ -57,7 +56,7 @@ def check_meant(found: Rollout, version: int | None, *, unless_complete: bool) -
         )
 
 
-def no_way_back(found: Rollout, cluster_version: int | None) -> Conflict | Unsupported:
+def no_way_back(found: Rollout) -> Conflict:
     """The error for a rollout without a version to go back to."""
     name, tag = split_reference(found.name)
     if isinstance(tag, str):
@@ -66,11 +65,6 @@ def no_way_back(found: Rollout, cluster_version: int | None) -> Conflict | Unsup
         move = "push its files again"
     listing = quoted_command("ls", name, "--versions")
     cure = f"Nothing was done. Choose a version from {listing}, and {move}"
-    if cluster_version is not None and cluster_version < ROLLOUTS_SINCE:
-        return Unsupported(
-            f"the cluster is at version {cluster_version}, and records the last good version only "
-            f"once all trackers run release {SOFTWARE_SINCE[ROLLOUTS_SINCE]} or later. {cure}"
-        )
     if is_good(found):
         return Conflict(
             f"{found.name} is at its last good version, and no earlier good version is known. An "

@@ -8,7 +8,6 @@ from contextlib import suppress
 from typing import Final
 
 from tracker_raft.admin.doctor.diagnosis import Diagnosis, ok, warning
-from tracker_raft.client.features import is_too_old
 from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.errors import NotFound, P2PError
 from tracker_raft.fleet.client.results import Rollout
@@ -23,8 +22,7 @@ HOSTS_MAX: Final = 20_000
 
 
 def check_rollouts(client: TrackerClient) -> list[Diagnosis]:
-    """Check the rollouts of the names that the caller may see. Trackers too old to know switches
-    give no findings."""
+    """Check the rollouts of the names that the caller may see."""
     try:
         urgent = [one.name for one in client.switches() if one.failure or one.down or one.unproven]
         sizes = Counter[str]()
@@ -36,8 +34,6 @@ def check_rollouts(client: TrackerClient) -> list[Diagnosis]:
             with suppress(NotFound):  # its placement has ended meanwhile
                 rollouts.append(client.rollout(name))
     except P2PError as error:
-        if is_too_old(error):
-            return []
         return [warning("rollouts", f"not checked: {error}", "an answer", "Run doctor again")]
     found = [*diagnose_rollouts(rollouts)]
     if unread:

@@ -111,7 +111,6 @@ class RolloutRow:
                 unassigned += due.unassigned
         if due is None:
             return None
-        unknown = 0 if self._machine().features.host_records else None
         history = self._releases(name)
         every = list(peers)
         for start in range(0, len(every), SLICE):
@@ -132,8 +131,8 @@ class RolloutRow:
             **_judged(name, verdict),
             **self._numbers(unassigned),
             "runs": [] if terms.get("fetch_only") else self._versions(file.get("version")),
-            "last_good": whole.get("last_good", unknown),
-            "undo": whole.get("undo", unknown),
+            "last_good": whole.get("last_good", 0),
+            "undo": whole.get("undo", 0),
             "unproven": whole.get("unproven", False),
             "hosts": fitting([row for _, row in self._shown], HOSTS_CHARS_MAX),
             "releases": releases,

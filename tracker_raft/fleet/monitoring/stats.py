@@ -31,8 +31,8 @@ WITHHELD: Final[dict[str, Any]] = {
     "counts": {"files": 0},
     "unseeded": {"count": None, "names": []},
 }
-"""Empty values for the fields of ``/stats`` that only operators may see. ``top`` of release 0.4.0
-and earlier fails without these fields."""
+"""Empty values for the fields of ``/stats`` that only operators may see, so that all replies have
+the same keys."""
 
 
 class FleetStats:

@@ -90,13 +90,6 @@ class AgentReport(NamedTuple):
     """The reason why the fetch failed, or why it has no peer while it goes on."""
 
 
-def check_labels_allowed(operation: Operation, version: int) -> None:
-    """Raise :class:`Unsupported` if a tracker of a cluster at ``version`` may be too old to decode
-    the labels in the fields ``labels`` and ``on`` of ``operation``."""
-    if version < WIDE_LABELS_SINCE:
-        refuse_wide_labels(operation, version)
-
-
 def refuse_wide_labels(operation: Operation, version: int) -> None:
     for text in getattr(operation, "labels", ""), getattr(operation, "on", ""):
         if not _NARROW_LABELS.fullmatch(text):

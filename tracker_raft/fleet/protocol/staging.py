@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final
 
-from tracker_raft.errors import BadRequest, Conflict, Unsupported
+from tracker_raft.errors import BadRequest, Conflict
 from tracker_raft.fleet.protocol.agents import STAGE_LEASE_MS
 from tracker_raft.fleet.protocol.copies import KEPT_COPIES_MAX, KeepVersion
 from tracker_raft.fleet.protocol.inherited import inherited_runs
@@ -345,12 +345,6 @@ class EndStage(Operation, frozen=True):
     def audit(self, ok: Reply) -> AuditRows:
         if ok["aborted"]:
             yield 0, self.name, f"v{ok['aborted']}"
-
-
-def bases_unsupported() -> Unsupported:
-    return Unsupported(
-        "--base and --expect need release 0.7.0 on all trackers; nothing was published"
-    )
 
 
 def moved_meanwhile(reference: str) -> Conflict:

@@ -28,7 +28,7 @@ from tracker_raft.protocol.fields import (
 )
 from tracker_raft.protocol.operation import AuditRows, Operation, Reply, read, write
 from tracker_raft.protocol.roles import PUBLISHER, READER
-from tracker_raft.versions import SOFTWARE_SINCE, TURNS_SINCE, Features
+from tracker_raft.versions import SOFTWARE_SINCE, TURNS_SINCE
 
 AT_ONCE_MAX: Final = MachineLimits().agents_max
 _AT_ONCE: Final = re.compile(r"([0-9]{1,9}) *(%?)")
@@ -78,25 +78,10 @@ def parse_at_once(value: object) -> tuple[int, int]:
     return (0, number) if is_percent else (number, 0)
 
 
-def require_turns(version: int) -> None:
-    """Raise :class:`Unsupported` if a cluster at ``version`` is too old to let hosts take turns to
-    switch."""
-    if version < TURNS_SINCE:
-        raise turns_too_early(f"the cluster is at version {version}")
-
-
 def turns_too_early(cause: str) -> Unsupported:
     return Unsupported(
         f"{cause}, and hosts take turns only from cluster version {TURNS_SINCE} on. Upgrade all "
         f"trackers to release {SOFTWARE_SINCE[TURNS_SINCE]} or later. Nothing was done"
-    )
-
-
-def soaks_too_early() -> Unsupported:
-    since = Features.soaks.since
-    return Unsupported(
-        f"a soak needs cluster version {since}; nothing was placed. Upgrade all trackers to "
-        f"release {SOFTWARE_SINCE[since]} or later, or place it without a soak"
     )
 
 

@@ -39,7 +39,7 @@ def is_passing(machine: TrackerMachine, said: ReportAgent, actor: Actor | None) 
     return (
         lasting == (said.host, said.labels, said.store_limit_bytes, actor, said.lease_ms)
         and _failures(about.reports) == _failures(said.reports)
-        and (about.codes == said.codes or not machine.features.failure_codes)
+        and about.codes == said.codes
         and not any(copies.demands.lacked_by(said.peer))
         and not any(copies.checks.owed_by(said.peer))
     )

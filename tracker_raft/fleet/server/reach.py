@@ -24,6 +24,8 @@ from collections.abc import Callable
 from copy import replace
 from typing import Final
 
+from msgspec import structs
+
 from tracker_raft.config import Address
 from tracker_raft.fleet.protocol.agents import REPORTS_MAX, AgentReport, FetchState, ReportAgent
 from tracker_raft.fleet.protocol.failure_codes import FailureCode
@@ -65,7 +67,7 @@ class Reach:
     def join(self, wanted: Join | JoinMany, is_near: bool) -> Join | JoinMany:
         """Return the join to log, marked as partial if other hosts cannot reach the agent."""
         if wanted.complete and self._is_cut_off(wanted.peer, wanted.address, is_near):
-            return replace(wanted, complete=False)
+            return structs.replace(wanted, complete=False)
         return wanted
 
     def report(self, said: ReportAgent, is_near: bool) -> ReportAgent:

@@ -21,17 +21,16 @@ _ROWS: Final[dict[type[Operation], str]] = {
     ReadCopies: "hosts",
     ReadAgents: "agents",
 }
-EXTENDED: Final = (*_ROWS, ReadSwitches)
+EXTENDED: Final[tuple[type[Operation], ...]] = (*_ROWS, ReadSwitches)
 
 
 def with_extras(read: Operation, body: dict[str, Any], machine: TrackerMachine) -> dict[str, Any]:
-    """Return the reply to one of the :data:`EXTENDED` reads. ``soaks`` says that the cluster keeps
-    a placement's soak. An agent's ``start_id`` changes when it restarts. ``page`` is a hash of the
-    hosts of a rollout, which are left out if the client has them."""
+    """Return the reply to one of the :data:`EXTENDED` reads. By ``soaks``, clients recognise a
+    cluster that drops none of their arguments. An agent's ``start_id`` changes when it restarts.
+    ``page`` is a hash of the hosts of a rollout, which are left out if the client has them."""
     if isinstance(read, ReadSwitches):
         return {**body, "soaks": True} if machine.features.soaks else body
-    if machine.features.server_presence:
-        body = _with_starts(read, body, machine)
+    body = _with_starts(read, body, machine)
     if not isinstance(read, ReadRollout):
         return body
     page = blake2b(msgpack.packb(body["hosts"]), digest_size=8).hexdigest()

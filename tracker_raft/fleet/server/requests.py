@@ -10,12 +10,9 @@ from collections.abc import Hashable
 from functools import partial
 from typing import Any
 
-from tracker_raft.errors import Unsupported
-from tracker_raft.fleet.protocol.agents import ReportAgent, check_labels_allowed
+from tracker_raft.fleet.protocol.agents import ReportAgent
 from tracker_raft.fleet.protocol.copies import RegisterAgent
-from tracker_raft.fleet.protocol.placements import AddPlacement, AwaitAssignments
-from tracker_raft.fleet.protocol.staging import bases_unsupported
-from tracker_raft.fleet.protocol.turns import require_turns, soaks_too_early
+from tracker_raft.fleet.protocol.placements import AwaitAssignments
 from tracker_raft.fleet.server import progress, read_extras
 from tracker_raft.fleet.server.assignments import AssignmentBoard
 from tracker_raft.fleet.server.reach import Reach
@@ -27,7 +24,6 @@ from tracker_raft.raft.proposals.pending import NOWHERE, Position, Reply, ReplyC
 from tracker_raft.server.connection import ClientConnection
 from tracker_raft.server.requests import Requests
 from tracker_raft.server.services import ClientRequest, Handler
-from tracker_raft.versions import BASES_SINCE, PLACED_AHEAD_SINCE, SOFTWARE_SINCE, Features
 
 
 class AgentRequests:
@@ -58,26 +54,6 @@ class AgentRequests:
 
     def with_extras(self, read: Operation, body: dict[str, Any]) -> dict[str, Any]:
         return read_extras.with_extras(read, body, self._replica.machine)
-
-    @staticmethod
-    def check_labels(operation: Operation, version: int) -> None:
-        check_labels_allowed(operation, version)
-
-    @staticmethod
-    def check_fields(operation: Operation, version: int) -> None:
-        has_base = any(getattr(operation, key, None) for key in ("base", "expects"))
-        if version < BASES_SINCE and has_base:
-            raise bases_unsupported()
-        if isinstance(operation, AddPlacement) and operation.is_paced:
-            require_turns(version)
-        if version < Features.soaks.since and getattr(operation, "soak_ms", None) is not None:
-            raise soaks_too_early()
-        if version < PLACED_AHEAD_SINCE and getattr(operation, "ahead", False):
-            raise Unsupported(
-                f"the cluster is at version {version}, placing a name before its push needs "
-                f"{PLACED_AHEAD_SINCE}; it rises when all trackers run release "
-                f"{SOFTWARE_SINCE[PLACED_AHEAD_SINCE]} or later. Push first. Nothing was done"
-            )
 
     def as_logged(self, operation: Operation, connection: ClientConnection) -> Operation:
         if self._reach.applies:

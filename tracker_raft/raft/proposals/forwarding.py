@@ -7,7 +7,6 @@ here, also the probes with which a leader confirms its term.
 
     forward    {"batch": n, "left_ms": ms, "ops": [bytes...]}      follower to leader
     answered   {"batch": n, "runs": [[index, [position...], [reply...]]...]}
-    forwarded  {"batch": n, "replies": [[reply, [index, position]]...]}   the same, to release 0.1.0
     read       {"number": n}                                       follower to leader
     read_at    {"number": n, "index": i or nil: I do not lead}
 
@@ -26,7 +25,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from itertools import repeat
-from typing import Any, Final
+from typing import Any
 
 from tracker_raft.config import NodeConfig
 from tracker_raft.errors import BadRequest, P2PError, TooLarge, UnknownOperation
@@ -36,7 +35,7 @@ from tracker_raft.protocol.fields import check_int
 from tracker_raft.protocol.wire import Message
 from tracker_raft.raft.engine.engine import Engine, Role
 from tracker_raft.raft.interfaces import Links, MachineHost
-from tracker_raft.raft.proposals.pending import HERE, At, Position, Reply, opened
+from tracker_raft.raft.proposals.pending import HERE, At, Position, Reply
 from tracker_raft.raft.proposals.queue import ProposalQueue
 from tracker_raft.raft.proposals.read_index import Reads
 from tracker_raft.raft.wakeups import StepKind, StepScheduler
@@ -44,9 +43,6 @@ from tracker_raft.support.boundary import Boundary
 from tracker_raft.support.checks import INTEGER_MAX
 from tracker_raft.versions import NEWEST, OLDEST, RAISE_VERSION
 
-PACKED_SINCE: Final = 2
-"""The cluster version that a follower's software must support to get its replies packed, in an
-``answered`` message."""
 PACE_S = 0.01
 """Pause before a leader that answered "I do not lead" is asked again."""
 
@@ -181,7 +177,6 @@ class Forwarding:
         self._handlers: dict[str, Callable[[str, Message], None]] = {
             "forward": self._on_forward,
             "answered": self._on_answered,
-            "forwarded": self._on_forwarded,
             "read": self._on_read,
             "read_at": self._on_read_at,
             "probe": self._on_probe,
@@ -329,35 +324,12 @@ class Forwarding:
     def _answer_forward(self, node: str, links_lost: int, number: int, runs: list[Run]) -> None:
         if links_lost != self._links_lost[node]:
             return
-        answer: Message
-        if self._links.newest_version(node) >= PACKED_SINCE:
-            answer = {"type": "answered", "batch": number, "runs": runs}
-        else:
-            replies = [
-                (opened(reply), (index, position))
-                for index, positions, some in runs
-                for position, reply in zip(positions, some, strict=True)
-            ]
-            answer = {"type": "forwarded", "batch": number, "replies": replies}
-            self._engine.send_now()  # its client may read there what was just answered
+        answer: Message = {"type": "answered", "batch": number, "runs": runs}
         try:
             self._links.send(node, answer)
         except TooLarge as error:
             self._links.drop(node, str(error))
         self._steps.request(StepKind.FLUSH)
-
-    def _on_forwarded(self, node: str, message: Message) -> None:
-        replies = [
-            (
-                dict(reply),
-                (
-                    check_int("index", index, 0, INTEGER_MAX),
-                    check_int("position", position, 0, INTEGER_MAX),
-                ),
-            )
-            for reply, (index, position) in message["replies"]
-        ]
-        self._returned(node, message, replies)
 
     def _on_answered(self, node: str, message: Message) -> None:
         replies: list[tuple[Reply, Position]] = []

@@ -28,7 +28,7 @@ from tracker_raft.raft.proposals.write_log import SLOW_S
 from tracker_raft.raft.wakeups import WAITING_S, StepScheduler
 from tracker_raft.support.boundary import Boundary
 from tracker_raft.support.histogram import Histogram
-from tracker_raft.versions import META_SINCE, NEWEST, OLDEST, RAISE_VERSION, Features
+from tracker_raft.versions import NEWEST, RAISE_VERSION, SERVED, Features
 
 log = logging.getLogger(__name__)
 
@@ -125,9 +125,9 @@ class Proposals:
         Without a leader they keep waiting."""
         if self._engine.leads and self._leading:
             paused = self._transfer.paused
-            if self._host.machine.version == OLDEST and not (paused or self._raising):
-                self._raise_version(OLDEST, self._clock.stamp_ms(now_s))
-            if self._leaves_first_version():
+            if not self._is_served():
+                if not (paused or self._raising):
+                    self._raise_version(self._host.machine.version, self._clock.stamp_ms(now_s))
                 return
             if not (paused or self._gathers(now_s)):
                 self._propose(now_s)
@@ -156,7 +156,7 @@ class Proposals:
         was just committed."""
         if not (self._leading and self.queue.waiting) or self._transfer.paused:
             return False
-        return self._engine.leads and not (self._gathers(now_s) or self._leaves_first_version())
+        return self._engine.leads and self._is_served() and not self._gathers(now_s)
 
     def due_s(self, due_s: float, now_s: float) -> float:
         """Return when the waiting operations and reads next need a step of the replica, ``due_s``
@@ -186,10 +186,10 @@ class Proposals:
             return False
         return len(self.queue.waiting) < GATHER_MAX
 
-    def _leaves_first_version(self) -> bool:
-        """Return whether the entry is under way that raises a new cluster's version. Requests wait
-        for it, or those that came before the founding would be refused as too new."""
-        return self._raising and self._host.machine.version == OLDEST
+    def _is_served(self) -> bool:
+        """Return whether the cluster version allows requests. In a new cluster, and in one from an
+        old release, they wait for the entry that raises it."""
+        return self._host.machine.version >= SERVED
 
     def _propose(self, now_s: float) -> None:
         """Append what waits, up to :data:`ENTRIES_AT_ONCE`. An entry has the work of at most
@@ -203,7 +203,7 @@ class Proposals:
                 break
             number = self.queue.handed_to(HERE, batch)
             self._entries_under_way += 1
-            wall_ms = self._wall_ms() if version >= META_SINCE else 0
+            wall_ms = self._wall_ms()
             entry = pack_entry(stamp_ms, [*map(_PACKED, batch)], sum(map(_COUNT, batch)), wall_ms)
             self._engine.propose(entry, partial(self._settled, number, batch, self._term, now_s))
         if version < NEWEST and not self._raising:
@@ -215,10 +215,12 @@ class Proposals:
                 self._engine.propose(pack_entry(stamp_ms, []), lambda result, reason: None)
 
     def _raise_version(self, version: int, stamp_ms: int) -> None:
-        """Raise the cluster version as far as the software of all members allows; not while one is
-        away. The same entry gives the cluster the id of its founding, if it has none."""
+        """Raise the cluster version as far as the software of all members allows. From
+        ``SERVED`` on, that waits for those who are away. The same entry gives the cluster the id of
+        its founding, if it has none."""
         links = self._links
-        goal = min([NEWEST, *(links.newest_version(node) for node in self._engine.members)])
+        newest = map(links.newest_version, self._engine.members)  # 0 for one that is away
+        goal = min([NEWEST, *(newest if version >= SERVED else filter(None, newest))])
         if goal > version:
             self._raising = True
             log.info("raises the cluster from version %d to %d", version, goal)

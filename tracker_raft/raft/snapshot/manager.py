@@ -317,7 +317,7 @@ class SnapshotManager:
         if durable is None or message["sha256"] != durable.sha256:
             return  # there is another one by now: the next offer says which
         last, asked = self._served.get(node), _Served(durable.sha256, offset, math.inf)
-        seen = _whole(message, "seen") if "seen" in message else math.inf  # not in release 0.7.0
+        seen = _whole(message, "seen")
         if last is not None and last[:2] == asked[:2] and seen <= last.after_offer:
             return  # it is on its way
         found: list[bytes] = []

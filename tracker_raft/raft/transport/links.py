@@ -20,7 +20,7 @@ import contextlib
 import logging
 import random
 import ssl
-from collections.abc import Callable, Collection, Coroutine
+from collections.abc import Callable, Coroutine
 from copy import replace
 from functools import partial
 from typing import Any
@@ -53,6 +53,7 @@ from tracker_raft.support.net import sockets
 from tracker_raft.support.net.tls import explain
 from tracker_raft.support.output.rare_log import RareLog
 from tracker_raft.support.system import tasks
+from tracker_raft.versions import SERVED, SOFTWARE_SINCE, UPGRADE_ALL
 
 log = logging.getLogger(__name__)
 
@@ -193,11 +194,6 @@ class TcpLinks:
 
     def linked(self, node: str) -> bool:
         return node in self._live
-
-    @property
-    def met(self) -> Collection[str]:
-        """Ids of the nodes that this run has been linked with."""
-        return self._boots.keys()
 
     def newest_version(self, node: str) -> int:
         link = self._live.get(node)
@@ -399,6 +395,11 @@ class TcpLinks:
         ``dialled`` says that the sender answered at an address of that node.
         """
         node, storage_id = hello.node, hello.storage_id
+        if hello.newest < SERVED:
+            return Refusal(
+                f"node {node!r} runs release {hello.software or '0.1.0'}, and {self.me.node!r} "
+                f"links only with {SOFTWARE_SINCE[SERVED]} or later. {UPGRADE_ALL}"
+            )
         if (refusal := self.allowed.judge(hello)) is not None or self.allowed.is_shown(
             node, storage_id
         ):

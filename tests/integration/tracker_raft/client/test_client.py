@@ -15,9 +15,9 @@ import pytest
 from fake_tracker import FakeCluster, FakeTracker, dead_address
 from quick_client import CONTENT, PATIENT, QUICK, client, publish
 from simulated_time import SimulatedTime
+from tracker_raft.client.features import META_FEATURE, supports
 from waiting import LIMIT_S
 
-from tracker_raft.client.features import META_FEATURE, supports
 from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.client.transport import connection, connections, requester
 from tracker_raft.client.transport.dial import ConnectionLost

@@ -6,15 +6,15 @@ from machine_driver import Driver, publish
 
 from tracker_raft.errors import NotFound, Unsupported
 from tracker_raft.fleet.protocol.placements import AddPlacement, ReadPlacements
-from tracker_raft.machine.tracker_machine import TrackerMachine
-from tracker_raft.protocol import wire
-from tracker_raft.protocol.files import Lookup, Versions
-from tracker_raft.protocol.retention import Tag
-from tracker_raft.protocol.wide_tags import (
+from tracker_raft.machine.legacy.wide_tags import (
     check_tags_allowed,
     for_older_client,
     may_have_wide_tags,
 )
+from tracker_raft.machine.tracker_machine import TrackerMachine
+from tracker_raft.protocol import wire
+from tracker_raft.protocol.files import Lookup, Versions
+from tracker_raft.protocol.retention import Tag
 from tracker_raft.versions import RAISE_VERSION
 
 WIDE = "1.0.3", "2026-12-26", "3f9c0a7", "1234567", "RC1", "V1.0", "rC"

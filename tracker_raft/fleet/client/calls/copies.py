@@ -12,7 +12,6 @@ from tracker_raft.client.calls.arguments import OMITTED, narrowing
 from tracker_raft.client.calls.conditions import target_of
 from tracker_raft.client.calls.pages import check_advance, pages
 from tracker_raft.client.decoding import decode_key, read_key, read_reply, sent_as
-from tracker_raft.client.features import Feature
 from tracker_raft.client.references import (
     Reference,
     check_prefix,
@@ -49,7 +48,6 @@ from tracker_raft.support.arguments import (
 from tracker_raft.support.as_json import AsJson
 
 PAGE = 500
-COPIES_FEATURE = Feature(lambda: ReadMissingCopies(limit=1))
 
 
 def _peers(values: Sequence[object]) -> tuple[str, ...]:

@@ -13,7 +13,6 @@ from tracker_raft.client.calls.conditions import target_of
 from tracker_raft.client.calls.pages import pages
 from tracker_raft.client.calls.swarm import learn_tickets
 from tracker_raft.client.decoding import decode, decode_key, read_reply
-from tracker_raft.client.features import META_FEATURE, Feature, is_too_old, supports
 from tracker_raft.client.references import Reference, current_reference
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Clock, Deadline
@@ -23,7 +22,6 @@ from tracker_raft.errors import (
     BadRequest,
     Conflict,
     NotFound,
-    Unsupported,
 )
 from tracker_raft.fleet.client.results import (
     AgentLease,
@@ -46,10 +44,7 @@ from tracker_raft.fleet.protocol.placements import (
 )
 from tracker_raft.fleet.protocol.rollouts import Preheat
 from tracker_raft.fleet.protocol.turns import (
-    ReadSwitches,
     parse_at_once,
-    soaks_too_early,
-    turns_too_early,
 )
 from tracker_raft.identity.tickets import Tickets
 from tracker_raft.origins.protocol.operations import BindOrigin, UnbindOrigin
@@ -64,7 +59,6 @@ from tracker_raft.origins.protocol.placed_repos import (
 )
 from tracker_raft.protocol.files import Lookup
 from tracker_raft.protocol.records import FileRecord
-from tracker_raft.protocol.wide_tags import explaining_older_trackers
 from tracker_raft.support.arguments import (
     Duration,
     Labels,
@@ -77,17 +71,11 @@ from tracker_raft.support.arguments import (
 from tracker_raft.support.awaiting import run_polls
 from tracker_raft.support.system.late_imports import LATE_IMPORT
 from tracker_raft.support.values import labels_of
-from tracker_raft.versions import IMAGES_SINCE, ROLLOUTS_SINCE, SOFTWARE_SINCE
 
 PAGE = 500
 SILENCE_S = 5.0
 """Silence after which a tracker is pinged while an agent waits. Long, because many agents wait all
 the time."""
-
-TURNS_FEATURE = Feature(lambda: ReadSwitches(limit=1))
-SOAKS_FEATURE = Feature(lambda: ReadSwitches(limit=1), "soaks")
-IMAGES_FEATURE = META_FEATURE
-"""Images need the same cluster version as metadata."""
 
 
 class PlacementCalls:
@@ -174,24 +162,11 @@ class PlacementCalls:
         pace = (0, 0) if at_once is None else parse_at_once(at_once)
         make = Preheat if fetch_only else AddPlacement
         operation = make(name, selector, copies or 0, ttl_ms, ahead, *pace, soak_ms, content)
-        if soak_ms is not None and not supports(self, SOAKS_FEATURE, deadline_s):
-            raise soaks_too_early()
-        if operation.is_paced:
-            self._require_turns(deadline_s)
         if name != given or is_image(name):
             deadline = self._deadline(deadline_s)
             self._bind_to_mirrors(name, deadline)
             deadline_s = deadline.rest()
-        try:
-            with explaining_older_trackers(operation):
-                reply = self.call(operation, deadline_s=deadline_s)
-        except BadRequest as error:
-            if not (fetch_only and is_too_old(error)) or isinstance(error, Unsupported):
-                raise
-            raise Unsupported(
-                f"a tracker runs an older release, and fetch_only needs release "
-                f"{SOFTWARE_SINCE[ROLLOUTS_SINCE]} or later on all trackers. Nothing was done"
-            ) from None
+        reply = self.call(operation, deadline_s=deadline_s)
         return read_reply(
             operation,
             reply,
@@ -202,22 +177,11 @@ class PlacementCalls:
         if not is_image(name):
             self.call(BindOrigin(name, BOUND_TO), deadline_s=deadline.rest())
             return
-        if not supports(self, IMAGES_FEATURE, deadline.rest()):
-            raise Unsupported(
-                f"placing an image needs release {SOFTWARE_SINCE[IMAGES_SINCE]} or later on all "
-                f"trackers, and cluster version {IMAGES_SINCE}; nothing was done"
-            )
         with suppress(NotFound):
             self.call(UnbindOrigin(name), deadline_s=deadline.rest())
         with suppress(Conflict):  # another caller has just begun a round, which serves as well
             url = round_url(secrets.randbits(64))
             self.call(BindOrigin(name, url), deadline_s=deadline.rest())
-
-    def _require_turns(self, deadline_s: Duration | None) -> None:
-        """Raise an error unless the tracker supports turns. An older one would ignore ``at_once``,
-        and all hosts would switch together."""
-        if not supports(self, TURNS_FEATURE, deadline_s):
-            raise turns_too_early("a tracker runs an older release")
 
     def unplace(
         self, name: Reference, on: Selector = OMITTED, *, deadline_s: Duration | None = None

@@ -8,7 +8,6 @@ from typing import Any
 from tracker_raft.client.calls.arguments import LevelOrWord
 from tracker_raft.client.calls.pages import pages
 from tracker_raft.client.decoding import decode_key
-from tracker_raft.client.features import if_supported
 from tracker_raft.client.references import Reference, current_reference
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Deadline
@@ -88,9 +87,7 @@ class ReleaseCalls:
             return ReadReleases(**which, after=after)
 
         listing = pages(call, page_after, "references", _history_of, lambda row: row[:1])
-        with if_supported():
-            return {name: releases for _, page in listing for name, releases in page if releases}
-        return {}
+        return {name: releases for _, page in listing for name, releases in page if releases}
 
 
 def _history_of(row: dict[str, Any]) -> tuple[str, tuple[Release, ...]]:

@@ -75,7 +75,6 @@ class StagingCalls:
     5 they raise :class:`Unsupported` or :class:`UnknownOperation`."""
 
     call: Callable[..., Reply]
-    require_meta: Callable[..., None]
     _deadline: Callable[..., Deadline]
     _push_signer: PushSigner | None
 
@@ -150,8 +149,6 @@ class StagingCalls:
             existing=existing,
             without_copies=without_copies,
         )
-        if given:
-            self.require_meta(given, deadline_s=deadline.rest())
 
         def signed(signer: PushSigner) -> Operation:
             reply = self._within(plain.question, deadline)

@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING, Final
 
 from tracker_raft.client.calls.conditions import target_of
 from tracker_raft.client.decoding import read_key
-from tracker_raft.client.features import if_supported
 from tracker_raft.client.page_results import PeerPage
 from tracker_raft.client.references import Reference, reference_of
 from tracker_raft.client.results import Published, Tagged
@@ -18,9 +17,7 @@ from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.errors import (
     Conflict,
     Contended,
-    Forbidden,
     P2PError,
-    Unsupported,
 )
 from tracker_raft.fleet.client.calls.copies import VersionCopies
 from tracker_raft.fleet.client.results import Rollout, Undone
@@ -34,10 +31,9 @@ from tracker_raft.protocol.retention import Tag
 from tracker_raft.support.arguments import Duration
 from tracker_raft.support.output.hints import quoted_command
 from tracker_raft.support.system.late_imports import LATE_IMPORT
-from tracker_raft.versions import OLDEST, ROLLOUTS_SINCE, SOFTWARE_SINCE
 
 if TYPE_CHECKING:
-    from tracker_raft.client.tracker_status import TrackerStatus
+    pass
 
 COPIES: Final = 2
 """The number of copies of a version that an undo publishes again, if nobody has asked for a
@@ -58,7 +54,6 @@ class SteeringCalls:
     _publish: Callable[..., Published]
     rollout: Callable[..., Rollout]
     signer_refusal: Callable[..., str | None]
-    status: Callable[..., TrackerStatus]
     _tag: Callable[..., Tagged]
     tag_warning: Callable[..., str]
 
@@ -91,13 +86,8 @@ class SteeringCalls:
         name, content, deadline_s = target_of(self, name, deadline_s)
         name = placed_name(name)
         operation = SkipHost(name, host, content)
-        with if_supported():
-            reply = self.call(operation, deadline_s=deadline_s)
-            return read_key(operation, reply, "skipped", int)
-        raise Unsupported(
-            f"a host can be skipped only from cluster version {ROLLOUTS_SINCE} on. Upgrade all "
-            f"trackers to release {SOFTWARE_SINCE[ROLLOUTS_SINCE]} or later. Nothing was done"
-        )
+        reply = self.call(operation, deadline_s=deadline_s)
+        return read_key(operation, reply, "skipped", int)
 
     def undo_rollout(
         self,
@@ -149,7 +139,7 @@ class SteeringCalls:
         if to is not None:
             found = replace(found, undo=check_int("to", to, 1, VERSION_MAX))
         if not found.undo:
-            raise undo.no_way_back(found, cluster_version(self, deadline_s))
+            raise undo.no_way_back(found)
         bare, tag = split_reference(name)
         before = 0 if found.file is None else found.file.version
         gives_up = found.release.number if unless_complete and found.release else 0
@@ -194,7 +184,7 @@ class SteeringCalls:
             replace=True,
             meta=meta_text(good.signed_meta),
             clear_meta=bool(present.signed_meta),  # the newest version may differ in nothing else
-            expected_newest=newest if found.release else 0,  # an older cluster cannot check it
+            expected_newest=newest,
             gives_up=gives_up,
         )
         with _unless_changed(name):
@@ -205,14 +195,6 @@ class SteeringCalls:
             restore = quoted_command("push", "PATH", "--name", file.versioned)
             warnings.append(f"{file.versioned} has no copies of its own ({error}); run {restore}")
         return file, ". ".join(warnings)
-
-
-def cluster_version(client: SteeringCalls, deadline_s: Duration | None = None) -> int | None:
-    """Return the version of the cluster, or None if the caller's role may not read it."""
-    try:
-        return int(client.status(deadline_s=deadline_s).get("cluster_version", OLDEST))
-    except Forbidden:
-        return None
 
 
 @contextmanager

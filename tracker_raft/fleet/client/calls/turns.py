@@ -8,7 +8,6 @@ from functools import partial
 from tracker_raft.client.calls.conditions import target_of
 from tracker_raft.client.calls.pages import pages
 from tracker_raft.client.decoding import read_key
-from tracker_raft.client.features import if_supported
 from tracker_raft.client.references import Reference
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Deadline
@@ -18,10 +17,8 @@ from tracker_raft.fleet.protocol.presence import NO_WORKERS, ServerReport
 from tracker_raft.fleet.protocol.rollouts import ReportRunning, ReportSwitch
 from tracker_raft.fleet.protocol.turns import (
     ReadSwitches,
-    ReportTurn,
     RetryRollout,
     TurnStep,
-    turns_too_early,
 )
 from tracker_raft.origins.protocol.placed_repos import placed_name
 from tracker_raft.protocol.records import FileRecord
@@ -51,7 +48,7 @@ class TurnCalls:
         *,
         previous: int = 0,
         serial: int = 0,
-        runs: int | None = None,
+        runs: int = 0,
         down: bool = False,
         interrupted: bool = False,
         no_command: bool = False,
@@ -71,11 +68,23 @@ class TurnCalls:
         ``no_command`` and ``lagging`` go with ``runs``, and a cluster below version 7 ignores them.
         So does one below version 10 with ``server``.
         """
-        fields = peer, run, name, version, content, step, _one_line(message), previous, serial
-        if runs is None:
-            operation = ReportTurn(*fields)
-        else:
-            operation = ReportSwitch(*fields, runs, down, interrupted, no_command, lagging, *server)
+        operation = ReportSwitch(
+            peer,
+            run,
+            name,
+            version,
+            content,
+            step,
+            _one_line(message),
+            previous,
+            serial,
+            runs,
+            down,
+            interrupted,
+            no_command,
+            lagging,
+            *server,
+        )
         reply = self.call(operation, deadline_s=deadline_s)
         return read_key(operation, reply, "turn", turn_of)
 
@@ -123,10 +132,8 @@ class TurnCalls:
         name, content, deadline_s = target_of(self, name, deadline_s)
         name = placed_name(name)
         operation = RetryRollout(name, content)
-        with if_supported():
-            reply = self.call(operation, deadline_s=deadline_s)
-            return read_key(operation, reply, "cleared", int)
-        raise turns_too_early("a tracker runs an older release")
+        reply = self.call(operation, deadline_s=deadline_s)
+        return read_key(operation, reply, "cleared", int)
 
     def switches(self, *, deadline_s: Duration | None = None) -> Iterator[Switches]:
         """Iterate over the placed names that have hosts which are queued, switching or failed.

@@ -193,14 +193,6 @@ def test_a_patch_is_made_once_and_passed_on(
     assert len(made) == 6, "one for each piece"
 
 
-def test_a_sender_without_the_xor_feature_is_not_asked_for_it(versions, monkeypatch):
-    monkeypatch.setattr(upload, "FEATURES", ("news", "cancel", "turns", "delta"))
-    answered = spy(monkeypatch, upload.UploadConnection, "_answer")
-    versions.publish(noise(2 * MB), stepped(noise(2 * MB)), keeps_old=True)
-    assert travelled(versions.update()) <= 0.03 * 2 * MB
-    assert {one.xor for one in asked(answered, GetDelta)} == {False}
-
-
 @pytest.fixture
 def sender(versions):
     """A seeder's deltas, and the arguments that ask it for the first two pieces of a step."""
@@ -213,23 +205,13 @@ def sender(versions):
     return SimpleNamespace(deltas=seeder.deltas, requests=requests, base=base)
 
 
-@pytest.mark.parametrize("has_base", [True, False], ids=["made", "passed on"])
-@pytest.mark.parametrize("first_xor", [True, False])
-def test_a_cached_xor_patch_goes_only_to_peers_that_ask_for_one(
-    versions, sender, has_base, first_xor
-):
-    request, deltas, base = sender.requests[0], sender.deltas, sender.base
-    content, span, wanted, named = request
-    old, new = versions.old[: span.length], versions.new[: span.length]
-    [first] = deltas.payload(*request, base, xor=first_xor)
-    assert xor_patch.is_xor_patch(first) == first_xor
-    if not has_base:
-        deltas, base = sending.DeltaSender(), None
-        deltas.pass_on(content.id, span, wanted, named, first)
-        assert deltas.payload(*request, base, xor=True) == [first]
-    [patch] = deltas.payload(*request, base, xor=False)
-    assert len(patch) < 0.03 * len(new)
-    assert parts.apply_patch(patch, old, len(new)) == new
+def test_a_patch_is_passed_on_without_its_base(sender):
+    content, span, wanted, named = request = sender.requests[0]
+    [patch] = sender.deltas.payload(*request, sender.base)
+    assert xor_patch.is_xor_patch(patch)
+    other = sending.DeltaSender()
+    other.pass_on(content.id, span, wanted, named, patch)
+    assert other.payload(*request, None) == [patch]
 
 
 @pytest.mark.parametrize("shifted_bytes", [100_000, 2**19])
@@ -241,7 +223,7 @@ def test_bytes_that_are_out_of_step_get_the_other_kind_of_patch(versions, shifte
     content = seeder.announcements.find(versions.shared.record.content)
     [span], base = content.manifest.pieces.spans(0, 1), Base.at(versions.directory / "v1")
     wanted = [parts.Part(0, span.length, 0)]
-    [patch] = seeder.deltas.payload(content, span, wanted, b"old", base, xor=True)
+    [patch] = seeder.deltas.payload(content, span, wanted, b"old", base)
     assert len(patch) < 0.01 * len(new)
     assert parts.apply_patch(patch, old, len(new)) == new
 
@@ -254,8 +236,8 @@ def test_prepared_patches_are_made_at_the_same_time_and_once(sender, monkeypatch
         return b"patch"
 
     monkeypatch.setattr(sending, "make_xor_patch", make)
-    sender.deltas.prepare_payload(*sender.requests[1], sender.base, xor=True)
-    payloads = [sender.deltas.payload(*one, sender.base, xor=True) for one in sender.requests]
+    sender.deltas.prepare_payload(*sender.requests[1], sender.base)
+    payloads = [sender.deltas.payload(*one, sender.base) for one in sender.requests]
     assert payloads == [[b"patch"]] * 2
     assert len(made) == 2
 
@@ -277,16 +259,6 @@ def test_unrelated_versions_are_probed_and_then_fetched_plain(
     assert sum(one.count for one in asked(answered, GetOutline)) == receiving.PROBES_MIN
     assert not asked(answered, GetDelta) and not hashed
     assert len(indexed) <= 8 * MB // (128 * 1024) + 1, "only samples"
-
-
-def test_a_peer_without_the_feature_is_asked_for_plain_pieces(
-    versions: Versions, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(upload, "FEATURES", ("news", "cancel", "turns"))
-    answered = spy(monkeypatch, upload.UploadConnection, "_answer")
-    versions.publish(noise(MB), b"x" + noise(MB), keeps_old=True)
-    assert versions.update().bytes_saved == 0
-    assert not asked(answered, GetOutline | GetDelta)
 
 
 @pytest.mark.parametrize(
