@@ -9,9 +9,11 @@ from __future__ import annotations
 
 import dataclasses
 import os
+import re
+import secrets
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
 from peer.fetching.fetcher import Fetcher
 from peer.fetching.resolver import Resolver
@@ -26,31 +28,35 @@ from peer.progress import Fetched
 from peer.support.collector import close_outside_collector
 from peer.support.counters import FetchCounters
 from peer.tasks import Scope
-from peer.trackers import Trackers, adapted
+from peer.trackers import Trackers
 from peer.transfer.announce.service import SharingService
 from peer.transfer.announce.tracker_location import TrackerLocation
 from peer.transfer.announce.trackers import may_read
 from peer.transfer.download.pool import PeerPool
 from peer.transfer.protocol.tls import PeerTls
-from tracker_raft.client.tracker_client import TrackerClient
+from tracker_raft.client.swarm_client import SwarmClient
 from tracker_raft.errors import P2PError
 from tracker_raft.protocol.fields import check_peer
 from tracker_raft.settings import PieceEncryption, Settings
 from tracker_raft.support.arguments import Duration, in_seconds
 from tracker_raft.support.system.late_imports import LATE_IMPORT
+from tracker_raft.support.system.this_machine import host_name
 
 if TYPE_CHECKING:
     from peer.following.follower import Following
     from peer.reading.opening import Opener
     from peer.transfer.monitoring import PeerMonitoring
+    from tracker_raft.support.http.port import Handler
+
+_PORT: Final = r"^(\[.*\]|[^:]*):\d+$"
 
 
-class Parts:
+class PeerParts:
     """The parts of one peer. None of them refers to the peer, so that a dropped one is collected.
 
     The arguments are those of :class:`~peer.node.Peer`, after it has merged some into ``settings``.
-    ``usual_agent`` is the setting ``agent`` from before that. ``options_for`` returns the options
-    that the commands in the errors of a new client get.
+    ``usual_agent`` is the setting ``agent`` from before that. Without a ``client``, the peer
+    owns the one that ``make_client`` returns.
     """
 
     def __init__(
@@ -59,22 +65,29 @@ class Parts:
         settings: Settings,
         *,
         usual_agent: str | None,
-        client: object | None,
-        options_for: Callable[[Trackers], tuple[str, ...]],
+        client: Trackers | None,
+        make_client: Callable[[Settings], Trackers],
         limits: PeerLimits | None,
         lease_s: Duration,
         watch_s: Duration,
         http: str | None,
         signed_by: str | Sequence[str],
     ) -> None:
+        self._again = partial(
+            PeerParts,
+            usual_agent=usual_agent,
+            client=client,
+            limits=limits,
+            lease_s=lease_s,
+            watch_s=watch_s,
+            http=None,
+            signed_by=signed_by,
+        )
         scope = self.scope = Scope()
         limits, counters = _with_rates(limits or PeerLimits(), settings), FetchCounters()
-        self.owns_trackers, self._process = client is None, os.getpid()
-        trackers = self.trackers = adapted(
-            TrackerClient(settings=settings) if client is None else client
-        )
-        if client is None:
-            trackers._selecting = options_for(trackers)
+        self.settings, self.zone = settings, settings.zone
+        self.owns_trackers, self.process = client is None, os.getpid()
+        trackers = self.trackers = make_client(settings) if client is None else client
         location = TrackerLocation(trackers.configured, lambda: trackers.endpoints)
         if client is None:
             trackers._report_moves(location.move_to)
@@ -125,6 +138,31 @@ class Parts:
             from peer.transfer.monitoring import PeerMonitoring
         return PeerMonitoring(bind, self.service, counters, self.trackers.identity, self.scope)
 
+    def for_forked_child(self) -> PeerParts:
+        """Build the parts again. The id and the ports belong to the parent."""
+        bind, advertise = self.settings.bind, self.settings.advertise
+        settings = self.settings.but(
+            bind=bind and re.sub(_PORT, r"\1:0", bind),
+            advertise=advertise and re.sub(_PORT, r"\1", advertise),
+        )
+        return self._again(new_peer_id(), settings, make_client=self._same_client)
+
+    def _same_client(self, settings: Settings) -> Trackers:
+        client = type(self.trackers)(settings=settings)
+        client._selecting = self.trackers._selecting
+        return client
+
+    def default_zone(self, zone: str) -> None:
+        """Put the peer in ``zone``, or in none for "", unless it was given a zone. Downloads that
+        have begun keep theirs."""
+        self.zone = self.settings.zone or zone
+        self.service.set_zone(self.zone)
+
+    def add_pages(self, handle: Handler) -> None:
+        """Let ``handle`` answer the HTTP requests that are for neither metrics nor health."""
+        if self.monitoring is not None:
+            self.monitoring.add_pages(handle)
+
     def opener(self) -> Opener:
         """Return what opens files in this process. A forked process gets its own, because it cannot
         use the threads of its parent."""
@@ -138,7 +176,7 @@ class Parts:
 
     def close(self) -> None:
         """End the running calls, and then close the parts, as :meth:`peer.node.Peer.close` says."""
-        if self._process == os.getpid():
+        if self.process == os.getpid():
             close_outside_collector(
                 partial(self.fetcher.work.close, self.service.close, self._close)
             )
@@ -147,7 +185,7 @@ class Parts:
         if self.monitoring is not None:
             self.monitoring.close()
         self.origins.stop_serving()
-        if (opener := self._openers.pop(self._process, None)) is not None:
+        if (opener := self._openers.pop(self.process, None)) is not None:
             opener.release()
         self.service.close()
         self.scope.close()
@@ -175,6 +213,10 @@ def follower_for(
     return partial(server_iterator, load, children)
 
 
+def new_peer_id() -> str:
+    return f"{host_name()}-{os.getpid()}-{secrets.token_hex(4)}"
+
+
 def _with_rates(limits: PeerLimits, settings: Settings) -> PeerLimits:
     """Return ``limits`` with the upload and download rates that ``settings`` sets."""
     rates = {"up_bytes_s": settings.up_bytes_s, "down_bytes_s": settings.down_bytes_s}
@@ -185,7 +227,11 @@ def _with_rates(limits: PeerLimits, settings: Settings) -> PeerLimits:
 def _identity_of(client: Trackers, pieces: PieceEncryption) -> PeerTls | None:
     """Return the TLS setup for connections to peers, from the client's certificate and tickets.
     None means that the client has no identity."""
-    return None if client.identity is None else PeerTls(client.identity, pieces, client.tickets)
+    return (
+        None
+        if client.identity is None
+        else PeerTls(client.identity, pieces, SwarmClient(client).tickets)
+    )
 
 
 def _own_id(peer: str, tls: PeerTls | None) -> str:

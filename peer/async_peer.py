@@ -3,26 +3,43 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable
+import threading
+from collections.abc import Callable, Sequence
 from functools import cached_property, partial
+from inspect import markcoroutinefunction
+from pathlib import Path
 from typing import Any, BinaryIO
 
+from peer.content.manifest import Manifest
+from peer.fetching.folder_search import FoundFiles
+from peer.files.resume import LocalPieces
+from peer.files.scanned import HashProgress, Scanned
+from peer.fleet.pushing.request import Pushed
+from peer.following.follower import Following
+from peer.limits import PeerLimits
 from peer.node import Peer
+from peer.progress import Fetched, Progress
+from peer.reading.file_object import VersionFile
 from peer.tasks import Cancel, interrupted_by
 from peer.tasks.foreign import cancelled_by
+from peer.transfer.announce.file_monitor import INTERVAL_S
+from peer.transfer.announce.lease import LEASE_S
+from peer.transfer.announce.other_seeders import COPIES_POLL_S
+from peer.transfer.announce.publishing import Shared
+from peer.transfer.download.downloader import Download
+from peer.transfer.download.request import Resolved
 from tracker_raft.client.async_client import AsyncTrackerClient
+from tracker_raft.client.base import AddressesOrCluster
+from tracker_raft.client.references import Reference
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.config import Address
+from tracker_raft.fleet.client.calls.copies import VersionCopies
+from tracker_raft.protocol.meta import Meta
 from tracker_raft.protocol.records import FileRecord
-from tracker_raft.support.async_wrappers import (
-    Wrapper,
-    arguments_of,
-    awaitable,
-    immediate,
-    opening,
-    polling,
-)
-from tracker_raft.support.awaiting import awaited, completed, in_lane
-from tracker_raft.support.member_groups import grouped
+from tracker_raft.settings import Settings
+from tracker_raft.support.arguments import Duration, Rate, Selector
+from tracker_raft.support.async_wrappers import Opening, Wrapper
+from tracker_raft.support.awaiting import awaited, completed, in_lane, polled
 from tracker_raft.support.system.cancel import interrupting
 
 
@@ -78,9 +95,24 @@ class AsyncFile(Wrapper[BinaryIO]):
             raise
 
 
-@grouped({"The peer itself": "aclose around blocking"}, twin=Peer)
 class AsyncPeer(Wrapper[Peer]):
     """A :class:`Peer` for asyncio, with the same arguments, results and errors.
+
+    Applications use these calls::
+
+        share(path, name)       publish files, and serve them from here
+        fetch(reference, dest)  copy a version to a path
+        follow(reference)       get each new version
+        open(reference, path)   read one file while it arrives
+        list_files(reference)   list a version's files
+        push(path, name)        in a fleet: publish files that agents keep
+        path(reference)         in a fleet: find a version in the agent's store
+
+    The other members, by task::
+
+        Serving: share_each, wait_for_copies, bytes_served
+        Versions and signatures: find_files, resolve
+        The peer itself: aclose, around, blocking, client, id, address
 
     Await its calls, from any number of tasks. Cancelling a task stops its work, and a cancelled
     fetch resumes later. Callbacks such as ``progress`` run in other threads, never in the event
@@ -96,22 +128,429 @@ class AsyncPeer(Wrapper[Peer]):
         ...         header = await file.read(8)
     """
 
-    @arguments_of(Peer)
-    def __init__(self, *arguments: Any, **named: Any) -> None:
-        self.blocking = Peer(*arguments, **named)
+    def __init__(
+        self,
+        trackers: AddressesOrCluster | None = None,
+        *,
+        settings: Settings | None = None,
+        identity: str | os.PathLike[str] | None = None,
+        bind: str | None = None,
+        advertise: str | None = None,
+        peer_id: str | None = None,
+        zone: str | None = None,
+        insecure: bool | None = None,
+        client: TrackerClient | None = None,
+        limits: PeerLimits | None = None,
+        lease_s: Duration = LEASE_S,
+        watch_s: Duration = INTERVAL_S,
+        up_bytes_s: Rate | None = None,
+        down_bytes_s: Rate | None = None,
+        pieces: str | None = None,
+        http: str | None = None,
+        agent: str | bool | None = None,
+        origins: Sequence[str] | None = None,
+        signed_by: str | Sequence[str] = (),
+    ) -> None:
+        self.blocking = Peer(
+            trackers,
+            settings=settings,
+            identity=identity,
+            bind=bind,
+            advertise=advertise,
+            peer_id=peer_id,
+            zone=zone,
+            insecure=insecure,
+            client=client,
+            limits=limits,
+            lease_s=lease_s,
+            watch_s=watch_s,
+            up_bytes_s=up_bytes_s,
+            down_bytes_s=down_bytes_s,
+            pieces=pieces,
+            http=http,
+            agent=agent,
+            origins=origins,
+            signed_by=signed_by,
+        )
 
-    share = opening(Peer.share, lambda shared: shared)
-    share_each = awaitable(Peer.share_each)
-    push = awaitable(Peer.push, _with_cancel)
-    wait_for_copies = polling(Peer.wait_for_copies, Peer._copies_polls)
+    @markcoroutinefunction  # so that a mock of it can be awaited
+    def share(
+        self,
+        path: str | os.PathLike[str],
+        name: Reference | None = None,
+        *,
+        replace: bool = False,
+        expect: int | None = None,
+        tag: str | None = None,
+        meta: Meta | None = None,
+        follow_links: bool = False,
+        rehash: bool = False,
+        include: str | Sequence[str] = (),
+        exclude: str | Sequence[str] = (),
+        progress: HashProgress | None = None,
+        on_withdrawn: Callable[[str], object] | None = None,
+        watch: bool = False,
+        live: bool = False,
+        logs: str | Sequence[str] = (),
+        allow_empty: bool = False,
+        on_published: Callable[[FileRecord], object] | None = None,
+    ) -> Opening[Shared]:
+        """Publish a file or directory, and serve it until this peer closes.
 
-    fetch = awaitable(Peer.fetch, _with_cancel)
-    path = awaitable(Peer.path, _with_cancel)
-    follow = immediate(Peer.follow)
-    open = opening(Peer.open, AsyncFile.around)
-    list_files = awaitable(Peer.list_files)
-    find_files = awaitable(Peer.find_files)
-    resolve = awaitable(Peer.resolve)
+        Use it in ``async with``, or await it and later call ``aclose()``. :meth:`Peer.share`
+        describes the arguments and errors.
+        """
+        call = partial(
+            self.blocking.share,
+            path,
+            name,
+            replace=replace,
+            expect=expect,
+            tag=tag,
+            meta=meta,
+            follow_links=follow_links,
+            rehash=rehash,
+            include=include,
+            exclude=exclude,
+            progress=progress,
+            on_withdrawn=on_withdrawn,
+            watch=watch,
+            live=live,
+            logs=logs,
+            allow_empty=allow_empty,
+            on_published=on_published,
+        )
+        return Opening(self._awaited(call))
+
+    async def share_each(
+        self,
+        directory: str | os.PathLike[str],
+        prefix: str = "",
+        *,
+        replace: bool = False,
+        meta: Meta | None = None,
+        follow_links: bool = False,
+        rehash: bool = False,
+        include: str | Sequence[str] = (),
+        exclude: str | Sequence[str] = (),
+        progress: HashProgress | None = None,
+        on_withdrawn: Callable[[str], object] | None = None,
+    ) -> list[Shared]:
+        """Publish each file of a directory under its own name, and serve them all.
+
+        Await it. :meth:`Peer.share_each` describes the arguments and errors.
+        """
+        call = partial(
+            self.blocking.share_each,
+            directory,
+            prefix,
+            replace=replace,
+            meta=meta,
+            follow_links=follow_links,
+            rehash=rehash,
+            include=include,
+            exclude=exclude,
+            progress=progress,
+            on_withdrawn=on_withdrawn,
+        )
+        return await self._awaited(call)
+
+    async def push(
+        self,
+        path: str | os.PathLike[str] | None,
+        name: Reference | None = None,
+        *,
+        tag: str | Sequence[str] | None = None,
+        meta: Meta | None = None,
+        copies: int | None = None,
+        on: Selector | None = None,
+        follow_links: bool = False,
+        rehash: bool = False,
+        include: str | Sequence[str] = (),
+        exclude: str | Sequence[str] = (),
+        allow_empty: bool = False,
+        anew: bool = False,
+        ask_hosts: bool = False,
+        wait: bool = False,
+        undo_on_failure: bool = False,
+        keep: int | None = None,
+        base: Reference | None = None,
+        remove: str | Sequence[str] = (),
+        expect: int | None = None,
+        replace: bool = False,
+        progress: Callable[[VersionCopies], object] | None = None,
+        deadline_s: Duration | None = None,
+        cancel: threading.Event | None = None,
+    ) -> Pushed:
+        """Publish a file or directory as a new version that agents keep.
+
+        Await it. :meth:`Peer.push` describes the arguments and errors.
+        """
+        call = partial(
+            self.blocking.push,
+            path,
+            name,
+            tag=tag,
+            meta=meta,
+            copies=copies,
+            on=on,
+            follow_links=follow_links,
+            rehash=rehash,
+            include=include,
+            exclude=exclude,
+            allow_empty=allow_empty,
+            anew=anew,
+            ask_hosts=ask_hosts,
+            wait=wait,
+            undo_on_failure=undo_on_failure,
+            keep=keep,
+            base=base,
+            remove=remove,
+            expect=expect,
+            replace=replace,
+            progress=progress,
+            deadline_s=deadline_s,
+            cancel=cancel,
+        )
+        return await self._awaited(call, _with_cancel)
+
+    async def wait_for_copies(
+        self,
+        content: Reference | bytes,
+        copies: int,
+        *,
+        poll_s: Duration = COPIES_POLL_S,
+        deadline_s: Duration | None = None,
+        stop: Callable[[float], bool] | None = None,
+    ) -> bool:
+        """Wait until other peers have a complete copy of a version, and are alive together.
+
+        Await it. :meth:`Peer.wait_for_copies` describes the arguments and errors.
+        """
+        polls = self.blocking._copies_polls(
+            content, copies, poll_s=poll_s, deadline_s=deadline_s, stop=stop
+        )
+        return await polled(polls, lambda: self.blocking.wait_for_copies)
+
+    async def fetch(
+        self,
+        name_or_id: Reference | bytes,
+        dest: str | os.PathLike[str] | None = None,
+        *,
+        signed_by: str | Sequence[str] = (),
+        fresh: bool = False,
+        offline: bool | None = None,
+        include: str | Sequence[str] | None = (),
+        exclude: str | Sequence[str] | None = (),
+        update: bool = False,
+        delete: bool = False,
+        sequential: bool = False,
+        seed: bool = False,
+        progress: Callable[[Progress], object] | None = None,
+        durable: bool = False,
+        stall_timeout_s: Duration | None = None,
+        deadline_s: Duration | None = None,
+        cancel: threading.Event | None = None,
+        link: bool = False,
+        verify: bool = False,
+        local: LocalPieces | None = None,
+        previous: Scanned | None = None,
+        on_start: Callable[[Download], object] | None = None,
+        on_manifest: Callable[[Manifest], object] | None = None,
+        on_withdrawn: Callable[[str], object] | None = None,
+    ) -> Fetched:
+        """Download a version to a file or directory, and verify it.
+
+        Await it. :meth:`Peer.fetch` describes the arguments and errors.
+        """
+        call = partial(
+            self.blocking.fetch,
+            name_or_id,
+            dest,
+            signed_by=signed_by,
+            fresh=fresh,
+            offline=offline,
+            include=include,
+            exclude=exclude,
+            update=update,
+            delete=delete,
+            sequential=sequential,
+            seed=seed,
+            progress=progress,
+            durable=durable,
+            stall_timeout_s=stall_timeout_s,
+            deadline_s=deadline_s,
+            cancel=cancel,
+            link=link,
+            verify=verify,
+            local=local,
+            previous=previous,
+            on_start=on_start,
+            on_manifest=on_manifest,
+            on_withdrawn=on_withdrawn,
+        )
+        return await self._awaited(call, _with_cancel)
+
+    async def path(
+        self,
+        name_or_id: Reference | bytes,
+        *,
+        signed_by: str | Sequence[str] = (),
+        fresh: bool = False,
+        offline: bool | None = None,
+        stall_timeout_s: Duration | None = None,
+        deadline_s: Duration | None = None,
+        progress: Callable[[Progress], object] | None = None,
+        cancel: threading.Event | None = None,
+    ) -> Path:
+        """Return the read-only path of a version in the store of this host.
+
+        Await it. :meth:`Peer.path` describes the arguments and errors.
+        """
+        call = partial(
+            self.blocking.path,
+            name_or_id,
+            signed_by=signed_by,
+            fresh=fresh,
+            offline=offline,
+            stall_timeout_s=stall_timeout_s,
+            deadline_s=deadline_s,
+            progress=progress,
+            cancel=cancel,
+        )
+        return await self._awaited(call, _with_cancel)
+
+    def follow(
+        self,
+        name: Reference,
+        dest: str | os.PathLike[str] | None = None,
+        *,
+        load: Callable[[Fetched], object] | None = None,
+        children: bool = True,
+        signed_by: str | Sequence[str] = (),
+        fresh: bool = False,
+        offline: bool | None = None,
+        link: bool = False,
+        seed: bool = False,
+        progress: Callable[[Progress], object] | None = None,
+        stall_timeout_s: Duration | None = None,
+        deadline_s: Duration | None = None,
+        cancel: threading.Event | None = None,
+    ) -> Following:
+        """Download a name, and then each version that replaces it.
+
+        Use it in ``async for``. :meth:`Peer.follow` describes the arguments and errors.
+        """
+        return self.blocking.follow(
+            name,
+            dest,
+            load=load,
+            children=children,
+            signed_by=signed_by,
+            fresh=fresh,
+            offline=offline,
+            link=link,
+            seed=seed,
+            progress=progress,
+            stall_timeout_s=stall_timeout_s,
+            deadline_s=deadline_s,
+            cancel=cancel,
+        )
+
+    def open(
+        self,
+        name_or_id: Reference | bytes,
+        path: str = "",
+        *,
+        signed_by: str | Sequence[str] = (),
+        fresh: bool = False,
+        offline: bool | None = None,
+        stall_timeout_s: Duration | None = None,
+        deadline_s: Duration | None = None,
+        on_close: Callable[[], object] | None = None,
+        on_demand: bool = False,
+    ) -> Opening[AsyncFile]:
+        """Open a version as a read-only, seekable binary file, without waiting for the download.
+
+        Use it in ``async with``, or await it and later call ``aclose()``. :meth:`Peer.open`
+        describes the arguments and errors.
+        """
+        call = partial(
+            self.blocking.open,
+            name_or_id,
+            path,
+            signed_by=signed_by,
+            fresh=fresh,
+            offline=offline,
+            stall_timeout_s=stall_timeout_s,
+            deadline_s=deadline_s,
+            on_close=on_close,
+            on_demand=on_demand,
+        )
+        return Opening(self._opened(call))
+
+    async def _opened(self, call: partial[VersionFile]) -> AsyncFile:
+        return AsyncFile.around(await self._awaited(call))
+
+    async def list_files(
+        self,
+        name_or_id: Reference | bytes,
+        *,
+        signed_by: str | Sequence[str] = (),
+        fresh: bool = False,
+        offline: bool | None = None,
+        deadline_s: Duration | None = None,
+        stall_timeout_s: Duration | None = None,
+    ) -> Manifest:
+        """List the files of a version without downloading them.
+
+        Await it. :meth:`Peer.list_files` describes the arguments and errors.
+        """
+        call = partial(
+            self.blocking.list_files,
+            name_or_id,
+            signed_by=signed_by,
+            fresh=fresh,
+            offline=offline,
+            deadline_s=deadline_s,
+            stall_timeout_s=stall_timeout_s,
+        )
+        return await self._awaited(call)
+
+    async def find_files(
+        self, prefix: str = "", *, match: str | None = None, stall_timeout_s: Duration | None = None
+    ) -> FoundFiles:
+        """Search the paths inside the newest version of each published folder.
+
+        Await it. :meth:`Peer.find_files` describes the arguments and errors.
+        """
+        call = partial(
+            self.blocking.find_files, prefix, match=match, stall_timeout_s=stall_timeout_s
+        )
+        return await self._awaited(call)
+
+    async def resolve(
+        self,
+        name_or_id: Reference | bytes,
+        *,
+        signed_by: str | Sequence[str] = (),
+        fresh: bool = False,
+        offline: bool | None = None,
+        deadline_s: Duration | None = None,
+    ) -> Resolved:
+        """Find the version that :meth:`fetch` would download, and check its signature.
+
+        Await it. :meth:`Peer.resolve` describes the arguments and errors.
+        """
+        call = partial(
+            self.blocking.resolve,
+            name_or_id,
+            signed_by=signed_by,
+            fresh=fresh,
+            offline=offline,
+            deadline_s=deadline_s,
+        )
+        return await self._awaited(call)
 
     @cached_property
     def client(self) -> AsyncTrackerClient:

@@ -1,97 +1,59 @@
-"""Defines :class:`Peer` and its public methods. :mod:`peer.assembly` builds and closes its parts.
+"""Defines :class:`Peer`, with the calls that share, follow and open.
 
 ::
 
     with Peer(["127.0.0.1:7000"]) as peer:
         shared = peer.share("model.bin", name="models/a")     # served until the block ends
         peer.fetch("data/b", "b.bin")
+
+Its bases have the other calls: :mod:`peer.fetching_peer` those that fetch, and
+:mod:`peer.fleet.calls` those of a fleet. :mod:`peer.assembly` builds and closes its parts.
 """
 
 from __future__ import annotations
 
 import dataclasses
 import os
-import secrets
 import threading
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import nullcontext
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, BinaryIO, NoReturn, Self
+from typing import TYPE_CHECKING
 
-import peer
-from peer.assembly import Parts, follower_for
-from peer.content.file_filter import pattern_for, patterns_of
-from peer.content.manifest import Manifest
+from peer.assembly import follower_for
+from peer.content.file_filter import pattern_for
 from peer.fetching.calls import content_of, ends_at_close, text_of
-from peer.fetching.cancelling import cancellable
-from peer.fetching.fetcher import Fetcher
-from peer.fetching.left_partials import clear_left_partials
-from peer.fetching.sources import Sources
-from peer.files.missing import NoSuchVersion
-from peer.files.resume import LocalPieces
-from peer.files.scanned import HashProgress, Scanned
+from peer.files.scanned import HashProgress
 from peer.fleet.calls import FleetCalls
-from peer.fleet.fetching.bad_releases import warn_of_bad_release
-from peer.fleet.fetching.host import Host
-from peer.fleet.fetching.source import AgentAndStore
-from peer.limits import PeerLimits
-from peer.origins.calls import OriginCalls
+from peer.fleet.kept_names import KeptNames
+from peer.following.follower import Following
 from peer.progress import Fetched, Progress
-from peer.support.lifetime import managed
-from peer.tasks import Scope
-from peer.trackers import Trackers, native
-from peer.transfer.announce.file_monitor import INTERVAL_S
-from peer.transfer.announce.lease import LEASE_S
 from peer.transfer.announce.other_seeders import COPIES_POLL_S, await_copies
-from peer.transfer.download.downloader import Download, DownloadOptions
-from peer.transfer.download.request import FetchRequest, Resolved, ResolvedRequest, until
-from tracker_raft.client.references import Reference, check_same, record_of, reference_of
-from tracker_raft.client.tracker_client import (
-    AddressesOrCluster,
-    TrackerClient,
-    addresses_and_identity,
-    selecting,
-)
+from peer.transfer.announce.publishing import Shared
+from peer.transfer.download.downloader import DownloadOptions
+from peer.transfer.download.request import FetchRequest, ResolvedRequest, until
+from tracker_raft.client.references import Reference, record_of, reference_of
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.fields import (
     check_new_name,
-    check_peer,
     content_bytes,
-    parse_content_hex,
 )
 from tracker_raft.protocol.meta import Meta, checked_meta
 from tracker_raft.protocol.records import FileRecord
-from tracker_raft.settings import NO_AGENT, Settings, pieces_of, trackers_meant
-from tracker_raft.support.arguments import Duration, Rate, checked, checked_methods, in_seconds
+from tracker_raft.support.arguments import Duration, checked, checked_methods, in_seconds
 from tracker_raft.support.awaiting import Polls, run_polls
-from tracker_raft.support.member_groups import grouped
 from tracker_raft.support.system.cancel import interrupted_by, interrupting
 from tracker_raft.support.system.late_imports import LATE_IMPORT
-from tracker_raft.support.system.this_machine import host_name
 
 if TYPE_CHECKING:
     from peer.fetching.folder_search import FoundFiles
     from peer.reading.file_object import VersionFile
-    from peer.reading.index import Index
-    from peer.reading.opening import Opener
-    from tracker_raft.support.http.port import Handler
 
 
-@grouped(
-    {
-        "Serving": "share_each wait_for_copies listen withdraw bytes_served",
-        "Versions and signatures": "find_files resolve verify",
-        "The peer itself": "close client id zone address http",
-    },
-    internal="settings scope trackers host sources fetcher serve unlisted add_pages own_store "
-    "open_content index locate resolve_first has is_offline read_origin publish_read "
-    "verified verify_earlier default_zone",
-)
 @checked_methods
-@managed
-class Peer(FleetCalls, OriginCalls):
+class Peer(FleetCalls):
     """A peer that shares and fetches any number of versions.
 
     Applications use these calls::
@@ -103,6 +65,12 @@ class Peer(FleetCalls, OriginCalls):
         list_files(reference)   list a version's files
         push(path, name)        in a fleet: publish files that agents keep
         path(reference)         in a fleet: find a version in the agent's store
+
+    The other members, by task::
+
+        Serving: share_each, wait_for_copies, listen, withdraw, bytes_served
+        Versions and signatures: find_files, resolve, verify
+        The peer itself: close, client, id, zone, address, http
 
     Use it in a ``with`` statement, or call :meth:`close`. Any thread may use it. An argument that
     is missing or None comes from ``settings``. With an identity, the peer serves other machines,
@@ -128,8 +96,8 @@ class Peer(FleetCalls, OriginCalls):
         insecure: Let a peer without an identity serve other machines, with no authentication or
             encryption. It turns off no protection of a peer that has an identity. A peer has no
             ``secure``, because that argument creates the identity of a cluster.
-        client: A client to use instead of ``trackers`` (:mod:`peer.trackers`). The caller closes
-            it.
+        client: A :class:`~tracker_raft.TrackerClient` to use instead of ``trackers``. The caller
+            closes it.
         limits: Connection limits and time-outs, as :class:`PeerLimits`.
         lease_s: How long the trackers list this peer after its last heartbeat.
         watch_s: The time between two checks for changes of shared files.
@@ -143,11 +111,6 @@ class Peer(FleetCalls, OriginCalls):
         origins: Prefixes of the origin URLs that this peer may read with this user's rights.
         signed_by: The default of ``signed_by`` for all calls; see :meth:`fetch`.
 
-    Attributes:
-        id: The name of this peer in swarms.
-        zone: The name of this peer's location, such as a rack, or empty text. If none was given,
-            the peer of an agent follows the agent's label ``zone``.
-
     Raises:
         BadRequest: An argument is invalid, or no trackers are known. Nothing was started.
         NotFound: ``identity`` has no credentials.
@@ -157,86 +120,6 @@ class Peer(FleetCalls, OriginCalls):
         ...     one.share("model.bin", "models/b")
         ...     one.fetch("models/a", "copy.bin")
     """
-
-    id: str
-    zone: str
-    settings: Settings
-    scope: Scope
-    trackers: Trackers
-    host: Host
-    sources: Sources
-    _selecting: tuple[str, ...] = ()
-    """The options that the commands in its errors get, as for its client."""
-
-    def __init__(
-        self,
-        trackers: AddressesOrCluster | None = None,
-        *,
-        settings: Settings | None = None,
-        identity: str | os.PathLike[str] | None = None,
-        bind: str | None = None,
-        advertise: str | None = None,
-        peer_id: str | None = None,
-        zone: str | None = None,
-        insecure: bool | None = None,
-        client: object | None = None,
-        limits: PeerLimits | None = None,
-        lease_s: Duration = LEASE_S,
-        watch_s: Duration = INTERVAL_S,
-        up_bytes_s: Rate | None = None,
-        down_bytes_s: Rate | None = None,
-        pieces: str | None = None,
-        http: str | None = None,
-        agent: str | bool | None = None,
-        origins: Sequence[str] | None = None,
-        signed_by: str | Sequence[str] = (),
-    ) -> None:
-        peer_id = check_peer(peer_id) if peer_id is not None else _new_peer_id()
-        source = trackers
-        trackers, identity = addresses_and_identity(trackers, identity)
-        trackers = () if client is not None and trackers is None else trackers
-        meant = settings or Settings.load()
-        usual_agent = meant.agent
-        meant = meant.but(
-            trackers=None if trackers is None else trackers_meant(trackers, meant),
-            identity=None if identity is None else os.fspath(identity),
-            bind=bind,
-            advertise=advertise,
-            zone=zone,
-            insecure=insecure,
-            up_bytes_s=up_bytes_s,
-            down_bytes_s=down_bytes_s,
-            pieces=None if pieces is None else pieces_of(pieces),
-            agent=NO_AGENT if agent is False else agent if isinstance(agent, str) else None,
-            origins=None if origins is None else tuple(origins),
-        )
-        parts = self._parts = Parts(
-            peer_id,
-            meant,
-            usual_agent=usual_agent,
-            client=client,
-            # A forked child builds the peer again, from addresses.
-            options_for=lambda made: self._selecting or selecting(source, made),
-            limits=limits,
-            lease_s=lease_s,
-            watch_s=watch_s,
-            http=http,
-            signed_by=signed_by,
-        )
-        self.id = parts.id
-        self.zone = meant.zone
-        self.settings = meant
-        """Internal: the settings in force for this peer. An agent takes its switch commands from
-        them."""
-        self.scope = parts.scope
-        """Internal: the scope that owns the threads of this peer."""
-        self.trackers = parts.trackers
-        """Internal: the client for the trackers, adapted to one interface whatever the type of
-        ``client``."""
-        self.host = parts.host
-        self.sources = parts.fetcher.sources
-        self._service, self._fetcher, self._origins = parts.service, parts.fetcher, parts.origins
-        self._selecting = parts.trackers._selecting
 
     @ends_at_close()
     def share(
@@ -259,7 +142,7 @@ class Peer(FleetCalls, OriginCalls):
         logs: str | Sequence[str] = (),
         allow_empty: bool = False,
         on_published: Callable[[FileRecord], object] | None = None,
-    ) -> peer.Shared:
+    ) -> Shared:
         """Publish a file or directory, and serve it until this peer closes.
 
         Keys of a cluster, and the data of version control such as ``.git``, are left out.
@@ -339,7 +222,7 @@ class Peer(FleetCalls, OriginCalls):
         name = check_new_name(scan.share_name(path)) if name is None else reference_of(name)
         selection = Selection(include, exclude)
         if expect is not None:
-            check_expect(self.trackers, name, expect)
+            check_expect(self.client, name, expect)
             replace = True
         note_shared(path)
         if watch or live:
@@ -347,15 +230,24 @@ class Peer(FleetCalls, OriginCalls):
                 from peer.transfer.watching.live.sharing import LiveWatcher  # few shares watch
                 from peer.transfer.watching.watcher import Start, Watcher
             kind = LiveWatcher if live else Watcher
-            watcher = kind(self, self._service, name, tag, meta, on_withdrawn, on_published)
+            watcher = kind(
+                self,
+                self._parts.service,
+                KeptNames(self.client),
+                name,
+                tag,
+                meta,
+                on_withdrawn,
+                on_published,
+            )
             how = logs, replace, allow_empty, rehash, progress, expect
             return watcher.start(Start(path, follow_links, selection, *how))
         if logs:
             raise BadRequest("logs needs watch or live; any other share publishes each file once")
-        version = version_meant(self.trackers, name, of_record)
+        version = version_meant(self.client, name, of_record)
         checked_meta(meta)
-        address = self._service.start().address  # fail before hashing, which takes long
-        newest = None if replace else partial(sources.newest_with, self.trackers, name, meta)
+        address = self._parts.service.start().address  # fail before hashing, which takes long
+        newest = None if replace else partial(sources.newest_with, self.client, name, meta)
         listing, held = sources.listed_beside(
             version or newest, path, follow_links, selection, progress
         )
@@ -363,13 +255,13 @@ class Peer(FleetCalls, OriginCalls):
             version, meta = held, None
         if version is None and not allow_empty:
             manifest_of = partial(sources.served_manifest, self)
-            if why := sources.why_not_empty(self.trackers, manifest_of, name, tag, listing):
+            if why := sources.why_not_empty(self.client, manifest_of, name, tag, listing):
                 raise sources.WouldEmpty(why)
         scanned = scan.hashed(listing, rehash, progress, version.piece_bytes if version else None)
         holder = object()
         record = publish_one(
-            self.trackers,
-            self._service,
+            self.client,
+            self._parts.service,
             name,
             scanned,
             version=version,
@@ -382,7 +274,9 @@ class Peer(FleetCalls, OriginCalls):
         )
         if Path(path).is_file():  # the owner's folder is no copy, so no update replaces it
             self._fetcher.resolver.note_published(record, tag)
-        return shared_by(self._service, holder, record, Path(path), address, listing.protected)
+        return shared_by(
+            self._parts.service, holder, record, Path(path), address, listing.protected
+        )
 
     @ends_at_close()
     def share_each(
@@ -398,7 +292,7 @@ class Peer(FleetCalls, OriginCalls):
         exclude: str | Sequence[str] = (),
         progress: HashProgress | None = None,
         on_withdrawn: Callable[[str], object] | None = None,
-    ) -> list[peer.Shared]:
+    ) -> list[Shared]:
         """Publish each file of a directory under its own name, and serve them all.
 
         One operation publishes all files or none. The limit is 1,000 files.
@@ -444,15 +338,15 @@ class Peer(FleetCalls, OriginCalls):
             from peer.files.shareable import check_each
             from peer.transfer.announce.publishing import publish_each, shared_by
         checked_meta(meta)
-        address = self._service.start().address
+        address = self._parts.service.start().address
         note_shared(directory)
         listing = list_path(directory, follow_links, Selection(include, exclude))
         check_each(prefix, listing.kind, listing.files, listing.links)
         tree = scan.hashed(listing, rehash, progress)
         holder = object()
         records = publish_each(
-            self.trackers,
-            self._service,
+            self.client,
+            self._parts.service,
             prefix,
             tree,
             replace=replace,
@@ -463,36 +357,25 @@ class Peer(FleetCalls, OriginCalls):
         inside = [Path(directory, record.name.removeprefix(prefix)) for record in records]
         return [
             shared_by(
-                self._service, (holder, record.name), record, place, address, listing.protected
+                self._parts.service,
+                (holder, record.name),
+                record,
+                place,
+                address,
+                listing.protected,
             )
             for record, place in zip(records, inside, strict=True)
         ]
 
     @ends_at_close()
-    def serve(self, scanned: Scanned, on_withdrawn: Callable[[str], object] | None = None) -> None:
-        """Serve a complete content from where it is, without a name. ``on_withdrawn`` as in
-        :meth:`share`. Raises what trackers raise; it is then not served, unless it was before."""
-        self._service.serve(scanned, on_withdrawn)
-
-    @ends_at_close()
     def listen(self) -> Address:
         """Start serving, which :meth:`share` does by itself. Returns the address that is announced.
         Raises :class:`LocalError`, and :class:`BadRequest` if other peers could not connect."""
-        return self._service.start().address
-
-    def add_pages(self, handle: Handler) -> None:
-        """Let ``handle`` answer the requests at :attr:`http` that are for neither metrics nor
-        health."""
-        if self._parts.monitoring is not None:
-            self._parts.monitoring.add_pages(handle)
-
-    def unlisted(self) -> Collection[bytes]:
-        """Internal: the served contents that the trackers may not list."""
-        return self._service.unlisted()
+        return self._parts.service.start().address
 
     def withdraw(self, content: bytes) -> None:
         """Stop serving a content."""
-        self._service.withdraw(content)
+        self._parts.service.withdraw(content)
 
     @ends_at_close()
     def wait_for_copies(
@@ -532,7 +415,7 @@ class Peer(FleetCalls, OriginCalls):
             ...     one.wait_for_copies(shared.content, 2, deadline_s="1h")
         """
         polls = self._copies_polls(content, copies, poll_s=poll_s, deadline_s=deadline_s, stop=stop)
-        return run_polls(polls, self._closing.wait)
+        return run_polls(polls, self._fetcher.work.closing.wait)
 
     @checked
     def _copies_polls(
@@ -549,10 +432,10 @@ class Peer(FleetCalls, OriginCalls):
             content = record_of(content).content
         elif isinstance(content, str) and "@" in content:
             with work.interruptible_call():
-                content = self.trackers.lookup(content).content
+                content = self.client.lookup(content).content
         polls = await_copies(
-            self.trackers,
-            self._service.dialler(),
+            self.client,
+            self._parts.service.dialler(),
             content_bytes(content),
             copies,
             poll_s=in_seconds(poll_s),
@@ -560,139 +443,6 @@ class Peer(FleetCalls, OriginCalls):
             wait=stop,
         )
         return (yield from work.polls(polls))
-
-    @ends_at_close(has_token=True)
-    def fetch(
-        self,
-        name_or_id: Reference | bytes,
-        dest: str | os.PathLike[str] | None = None,
-        *,
-        signed_by: str | Sequence[str] = (),
-        fresh: bool = False,
-        offline: bool | None = None,
-        include: str | Sequence[str] | None = (),
-        exclude: str | Sequence[str] | None = (),
-        update: bool = False,
-        delete: bool = False,
-        sequential: bool = False,
-        seed: bool = False,
-        progress: Callable[[Progress], object] | None = None,
-        durable: bool = False,
-        stall_timeout_s: Duration | None = None,
-        deadline_s: Duration | None = None,
-        cancel: threading.Event | None = None,
-        link: bool = False,
-        verify: bool = False,
-        local: LocalPieces | None = None,
-        previous: Scanned | None = None,
-        on_start: Callable[[Download], object] | None = None,
-        on_manifest: Callable[[Manifest], object] | None = None,
-        on_withdrawn: Callable[[str], object] | None = None,
-    ) -> Fetched:
-        """Download a version to a file or directory, and verify it.
-
-        An interrupted fetch resumes where it stopped. If another process is fetching to the same
-        destination, the call waits for that process. If you fetch a name or a tag, and all peers of
-        its version leave, the call fetches a later version that the name or tag has moved to.
-
-        Args:
-            name_or_id: ``NAME``, ``NAME@TAG``, ``NAME@vN``, a record or a content id. The first 16
-                digits of an id are enough, unless the cluster has too many names to search.
-            dest: Where to write. The default is the last segment of the name, in the current
-                directory. If ``dest`` ends with a slash, the version goes inside it, under that
-                segment. A single file also goes inside an existing directory.
-            signed_by: The key or name of a publisher, or a list. One of them must have signed the
-                version. The default is the first signer that this user saw for the name.
-            fresh: Always ask the trackers, and fail if none answers. This matters only on a machine
-                with an agent's store. There, the default is to log a warning and use the stored
-                version instead, and to stay at the host's version while it waits for its turn in a
-                rollout.
-            offline: Ask no tracker, and use only the agent's store on this machine. None uses the
-                setting.
-            include: Take only the matching files of a directory. One pattern or a list, such as
-                ``"*.json"``.
-            exclude: Leave out the matching files of a directory.
-            update: Bring an older copy at ``dest`` up to date, once the download is complete. In a
-                folder, your own files stay, and an edited file is renamed to ``NAME.kept``. A
-                folder that is no copy is refused. A single file is replaced. With ``include``, only
-                matching files change.
-            delete: Update any folder, and make it equal to the version: overwrite your edits, and
-                delete all that the version lacks. This implies ``update``.
-            sequential: Fetch the pieces in order.
-            seed: Serve the files to other peers, until the result or this peer is closed.
-            progress: Receives a :class:`Progress` about ten times a second.
-            durable: Sync the files to disk before they appear, even if they replace nothing.
-            stall_timeout_s: Fail after this time without progress, such as ``"2m"``. The default is
-                30 seconds.
-            deadline_s: Fail after this time in total. None sets no limit.
-            cancel: Set this event from another thread to stop the call.
-            link: On a machine with an agent: make read-only hard links to its store instead of
-                copies.
-            verify: Hash every file, even one that is hard-linked or shows no sign of change.
-            local: Pieces that this machine already has. Only agents pass it.
-            previous: An earlier version on this machine, from which the fetch takes unchanged data.
-                The default is the files that ``update`` replaces.
-            on_start: Receives the :class:`Download` when it starts.
-            on_manifest: Receives the :class:`Manifest` before the call writes anything.
-            on_withdrawn: Receives the reason, in another thread, when a served file has changed and
-                this peer has stopped serving it.
-
-        Returns:
-            A :class:`Fetched`, with the ``path``, the ``version`` and its ``meta``. With ``seed``,
-            its ``close()`` stops serving these files.
-
-        Raises:
-            BadRequest: An argument is invalid.
-            NotFound: The name or version does not exist.
-            NotTrusted: No accepted publisher signed the version.
-            NoSource: No peer sent the missing data in time. For a version of a ``live`` share, the
-                error's ``missing`` may name the absent files; all others have then arrived.
-            LocalError: ``dest`` holds other files, or cannot be written.
-            Cancelled: ``cancel`` was set.
-            Unavailable: No tracker answered, or the cluster has no leader.
-
-        Example:
-            >>> with peer.Peer() as one:
-            ...     fetched = one.fetch("models/a", "copy.bin", deadline_s="10m")
-            ...     print(fetched.path)
-        """
-        include = patterns_of(include, exclude)
-        if seed and include:
-            raise BadRequest("a part of a directory cannot be seeded; fetch all of it")
-        until_s = until(deadline_s)
-        request = FetchRequest(
-            text_of(name_or_id),
-            DownloadOptions(
-                include=include,
-                update=update or delete,
-                durable=durable,
-                sequential=sequential,
-                until_s=until_s,
-                on_manifest=on_manifest,
-                local=local,
-                previous=previous,
-            ),
-            dest,
-            signed_by,
-            link=link,
-            verify=verify,
-            seed=seed,
-            delete=delete,
-            stall_timeout_s=in_seconds(stall_timeout_s),
-            on_start=on_start,
-            on_withdrawn=on_withdrawn,
-            fresh=fresh,
-            offline=self.is_offline(fresh, offline),
-            moves_on=True,
-            expected=content_of(name_or_id),
-        )
-        with cancellable(cancel, progress, self._closing) as (token, report):
-            request = dataclasses.replace(request, cancel=token, progress=report)
-            with self._naming_folder(request, "fetch"):
-                fetched = self._fetcher.fetch(request)
-            warn_of_bad_release(self._fetcher.sources.trackers, request, fetched)
-            clear_left_partials(self._fetcher.sources.trackers, request, fetched)
-        return fetched
 
     def follow(
         self,
@@ -710,7 +460,7 @@ class Peer(FleetCalls, OriginCalls):
         stall_timeout_s: Duration | None = None,
         deadline_s: Duration | None = None,
         cancel: threading.Event | None = None,
-    ) -> peer.Following:
+    ) -> Following:
         """Download a name, and then each version that replaces it.
 
         The call does nothing until the program iterates, and warns if it never does. It outlasts
@@ -770,7 +520,7 @@ class Peer(FleetCalls, OriginCalls):
         return follower_for(load, children)(
             reference_of(name),
             dest,
-            lambda: nullcontext(self),
+            lambda: nullcontext(self._parts),
             cancel,
             signed_by=signed_by,
             fresh=fresh,
@@ -847,12 +597,14 @@ class Peer(FleetCalls, OriginCalls):
             signed_by=signed_by,
             stall_timeout_s=in_seconds(stall_timeout_s),
             fresh=fresh,
-            offline=self.is_offline(fresh, offline),
+            offline=self._fetcher.sources.asks_no_tracker(fresh, offline),
             moves_on=True,
             expected=content_of(name_or_id),
         )
         with self._naming_folder(request, "open"):
-            return self._open(request, path, on_close, on_demand)
+            file = self._open(request, path, on_close, on_demand)
+        vars(file.raw)["_peer"] = self  # an open file keeps its peer working
+        return file
 
     def _open(
         self,
@@ -866,7 +618,7 @@ class Peer(FleetCalls, OriginCalls):
 
         def opened(version: ResolvedRequest) -> VersionFile:
             with interrupted_by(version.cancel):
-                return opener_of(self).open(version, path, on_demand=on_demand)
+                return self._parts.opener().open(version, path, on_demand=on_demand)
 
         with self._fetcher.work.interruptible_call():
             request = dataclasses.replace(request, cancel=interrupting())
@@ -879,69 +631,6 @@ class Peer(FleetCalls, OriginCalls):
         if on_close is not None:
             on_close()  # the file needs nothing more
         return file
-
-    @ends_at_close()
-    def open_content(
-        self, content: bytes, path: str, stall_timeout_s: float | None, *, on_demand: bool
-    ) -> BinaryIO:
-        """Internal: open the file ``path`` of a content whose name was resolved before, as
-        :meth:`open` does."""
-        return opener_of(self).open_content(content, path, stall_timeout_s, on_demand=on_demand)
-
-    @ends_at_close()
-    def index(self, content: bytes, stall_timeout_s: float | None) -> Index:
-        """Internal: the files of a content. The reader remembers them."""
-        return opener_of(self).index(content, stall_timeout_s)
-
-    @ends_at_close()
-    def list_files(
-        self,
-        name_or_id: Reference | bytes,
-        *,
-        signed_by: str | Sequence[str] = (),
-        fresh: bool = False,
-        offline: bool | None = None,
-        deadline_s: Duration | None = None,
-        stall_timeout_s: Duration | None = None,
-    ) -> Manifest:
-        """List the files of a version without downloading them.
-
-        Args:
-            name_or_id: ``NAME``, ``NAME@TAG``, ``NAME@vN``, a record or a content id. The first 16
-                digits of an id are enough, unless the cluster has too many names to search.
-            signed_by: The key or name of a publisher, or a list. One of them must have signed the
-                version. The default is the first signer that this user saw for the name.
-            fresh: Always ask the trackers, and fail if none answers. This matters only on a machine
-                with an agent's store. There, the default is to log a warning and use the stored
-                version instead, and to stay at the host's version while it waits for its turn in a
-                rollout.
-            offline: Ask no tracker, and use only the agent's store on this machine. None uses the
-                setting.
-            deadline_s: Fail after this time in total. None sets no limit.
-            stall_timeout_s: Fail after this time without progress, such as ``"2m"``. The default is
-                30 seconds.
-
-        Returns:
-            The :class:`Manifest`. Each entry of its ``files`` has a ``path`` and a ``size``.
-
-        Raises:
-            BadRequest: An argument is invalid.
-            NotFound: The name or version does not exist.
-            NotTrusted: No accepted publisher signed the version.
-            NoSource: No peer sent the missing data in time.
-            Unavailable: No tracker answered, or the cluster has no leader.
-
-        Example:
-            >>> with peer.Peer() as one:
-            ...     for file in one.list_files("models/a").files:
-            ...         print(file.path, file.size)
-        """
-        request = self._request(name_or_id, signed_by, fresh, offline, deadline_s)
-        request = dataclasses.replace(
-            request, stall_timeout_s=in_seconds(stall_timeout_s), cancel=interrupting()
-        )
-        with self._naming_folder(request, "list_files"):
-            return self._fetcher.list_files(request)
 
     @ends_at_close()
     def find_files(
@@ -974,158 +663,5 @@ class Peer(FleetCalls, OriginCalls):
         """
         with LATE_IMPORT:
             from peer.fetching.folder_search import search  # few programs search
-        records = [*self.trackers.files(prefix)]
-        return search(self.sources, records, match or "", in_seconds(stall_timeout_s))
-
-    @ends_at_close()
-    def resolve(
-        self,
-        name_or_id: Reference | bytes,
-        *,
-        signed_by: str | Sequence[str] = (),
-        fresh: bool = False,
-        offline: bool | None = None,
-        deadline_s: Duration | None = None,
-    ) -> Resolved:
-        """Find the version that :meth:`fetch` would download, and check its signature.
-
-        Args:
-            name_or_id: ``NAME``, ``NAME@TAG``, ``NAME@vN``, a record or a content id. The first 16
-                digits of an id are enough, unless the cluster has too many names to search.
-            signed_by: The key or name of a publisher, or a list. One of them must have signed the
-                version. The default is the first signer that this user saw for the name.
-            fresh: Always ask the trackers, and fail if none answers. This matters only on a machine
-                with an agent's store. There, the default is to log a warning and use the stored
-                version instead, and to stay at the host's version while it waits for its turn in a
-                rollout.
-            offline: Ask no tracker, and use only the agent's store on this machine. None uses the
-                setting.
-            deadline_s: Fail after this time in total. None sets no limit.
-
-        Returns:
-            A :class:`Resolved`, with the ``content`` id, and the ``record`` of the version if it
-            has one.
-
-        Raises:
-            BadRequest: An argument is invalid.
-            NotFound: The name or version does not exist.
-            NotTrusted: No accepted publisher signed the version.
-            Unavailable: No tracker answered, or the cluster has no leader.
-
-        Example:
-            >>> with peer.Peer() as one:
-            ...     print(one.resolve("models/a").content)
-        """
-        request = self._request(name_or_id, signed_by, fresh, offline, deadline_s)
-        found = self._fetcher.resolver.resolve(request)
-        check_same(name_or_id, found.record, NoSuchVersion)
-        return found
-
-    @ends_at_close()
-    def resolve_first(
-        self, names: Sequence[str], *, fresh: bool = False, offline: bool | None = None
-    ) -> Resolved:
-        """Resolve the first of ``names`` that exists, as :meth:`resolve` does. Invalid names count
-        as missing."""
-        if not names or parse_content_hex(names[0]) is not None:
-            return self.resolve("".join(names[:1]), fresh=fresh, offline=offline)
-        return self._fetcher.resolver.first(
-            self._request(names[0], (), fresh, offline, None), names
-        )
-
-    def default_zone(self, zone: str) -> None:
-        """Put this peer in ``zone``, or in none for "", unless it was given a zone. Downloads that
-        have begun keep theirs."""
-        self.zone = self.settings.zone or zone
-        self._service.set_zone(self.zone)
-
-    @property
-    def fetcher(self) -> Fetcher:
-        """Internal: runs the fetches of this peer."""
-        return self._fetcher
-
-    @property
-    def client(self) -> TrackerClient:
-        """The client for the trackers. Raises :class:`BadRequest` if the caller passed an object of
-        another type."""
-        return native(self.trackers)
-
-    @property
-    def address(self) -> Address | None:
-        """The address announced to other peers; None before the first :meth:`share`."""
-        return self._service.address
-
-    @property
-    def http(self) -> Address | None:
-        """The address at which metrics and health are served, or None if they are not."""
-        return None if self._parts.monitoring is None else self._parts.monitoring.address
-
-    @property
-    def bytes_served(self) -> int:
-        """Payload bytes sent to other peers so far."""
-        return self._service.bytes_sent
-
-    def close(self) -> None:
-        """End the work of this peer, leave the swarms and stop serving. Idempotent.
-
-        Running calls of other threads raise :class:`Cancelled`, and have ended when this returns.
-        It waits up to 30 seconds for them. A fetch keeps its pieces, and a push cleans up. Later
-        calls and subscribers raise :class:`LocalError`. A file of :meth:`open` stays usable until
-        you close it, but fetches only what you read.
-
-        From a callback or a signal handler within a call, it stops serving and returns, and that
-        call ends afterwards. In a forked process it ends nothing of the parent.
-        """
-        self._parts.close()
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(self, *exc_info: object) -> None:
-        self.close()
-
-    def __reduce__(self) -> NoReturn:
-        raise TypeError(
-            "a Peer cannot be pickled. Send the worker a record or a result, and let it call "
-            "peer.open or peer.fetch with that"
-        )
-
-    def __repr__(self) -> str:
-        return f"<Peer {self.id} at {self.address}, {len(self._service.contents)} contents>"
-
-    def verify(self, record: FileRecord, asked: str, signed_by: str | Sequence[str] = ()) -> None:
-        """Raise :class:`~tracker_raft.errors.NotTrusted` unless ``record``, the answer to a look-up
-        of the name ``asked``, is signed as :meth:`fetch` requires. The host remembers it for an
-        outage, so it must be a fresh answer."""
-        self._fetcher.resolver.verify(record, asked, signed_by)
-
-    def verified(
-        self, record: FileRecord, asked: str, signed_by: str | Sequence[str] = ()
-    ) -> FileRecord:
-        """Check the signature as :meth:`verify` does, and return ``record`` or the version that has
-        replaced it since the look-up.
-
-        Another process of this user may have seen the newer version first, and then the older one
-        is refused. Errors of the trackers pass through.
-        """
-        return self._fetcher.resolver.verified(record, asked, signed_by)
-
-
-def fetcher_of(peer: Peer) -> Fetcher:
-    """Return the fetcher of ``peer``, for the agent and the gateways. This is no method, because
-    every method of a :class:`Peer` becomes a name that later releases must keep."""
-    return peer._fetcher
-
-
-def agent_and_store_of(peer: Peer) -> AgentAndStore:
-    """Return what gives ``peer`` the files of its host."""
-    return peer._parts.local
-
-
-def opener_of(peer: Peer) -> Opener:
-    """Return what opens the files of ``peer`` in this process."""
-    return peer._parts.opener()
-
-
-def _new_peer_id() -> str:
-    return f"{host_name()}-{os.getpid()}-{secrets.token_hex(4)}"
+        records = [*self.client.files(prefix)]
+        return search(self._fetcher.sources, records, match or "", in_seconds(stall_timeout_s))

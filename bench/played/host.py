@@ -16,9 +16,9 @@ from bench.played.tally import World
 from peer.fleet.agent import assignments, dropped
 from peer.fleet.agent.heartbeat import RETRY_S
 from peer.transfer.announce import invited
-from tracker_raft.client.calls import invitations
+from tracker_raft.client import invitations
 from tracker_raft.errors import NotFound, P2PError
-from tracker_raft.fleet.client.calls import placements
+from tracker_raft.fleet.client import agent_client
 from tracker_raft.fleet.client.results import AgentLease, Assignments
 from tracker_raft.fleet.protocol.agents import AgentReport
 from tracker_raft.fleet.protocol.assignment_changes import KnownRows
@@ -90,7 +90,7 @@ class Host:
         poll = AwaitAssignments(self.peer, before, wait_ms, known.hashes, known.is_of(before))
         deadline_s = wait_s + self.world.config.deadline_s
         try:
-            body = await self.caller.wait(poll, wait_s, deadline_s, placements.SILENCE_S)
+            body = await self.caller.wait(poll, wait_s, deadline_s, agent_client.SILENCE_S)
         except NotFound:
             self.world.counts[tally.LEASES_LOST] += 1
             self._seen, self._found = "", None
@@ -100,7 +100,7 @@ class Host:
         except P2PError:
             return RETRY_S
         body = self._known.completed(body)
-        self._known, found = KnownRows(body), placements._assignments(body)
+        self._known, found = KnownRows(body), agent_client._assignments(body)
         self.caller.pacing.note_fleet(body.get("fleet", 0))
         if found.run != self.heartbeat.run:  # the lease had ended, and a plain report opened it
             self._seen = ""

@@ -22,6 +22,7 @@ import psutil
 
 from bench.harness import measure
 from tracker_raft.admin.backup.take import take_snapshot
+from tracker_raft.client.swarm_client import SwarmClient
 from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.cluster.local import Cluster
 from tracker_raft.config import Address, ClientConfig
@@ -134,13 +135,13 @@ def peers(on: Measured, count: int) -> Cost:
 
     def join(number: int) -> None:
         content = (number % 100).to_bytes(32, "big")
-        client.join(f"{number:08d}{suffix}", "10.0.0.1:7100", content, lease_s=LEASE_S)
+        SwarmClient(client).join(f"{number:08d}{suffix}", "10.0.0.1:7100", content, lease_s=LEASE_S)
 
     with on.growth(count, cost):
         on.each(range(count), join)
     renewed = range(min(SINGLE, count))
     with on.work(len(renewed), cost):
-        on.each(renewed, lambda number: client.renew(f"{number:08d}{suffix}"))
+        on.each(renewed, lambda number: SwarmClient(client).renew(f"{number:08d}{suffix}"))
     return cost
 
 

@@ -36,7 +36,8 @@ from bench.tracker.our_clients import OurLookups, our_publishes
 from bench.tracker.publish import Contender
 from bench.tracker.snapshot import filled
 from tracker_raft.admin.backup.take import take_snapshot
-from tracker_raft.client.tracker_client import FILES_PAGE, TrackerClient
+from tracker_raft.client.calls.names import FILES_PAGE
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.config import Address
 from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.protocol.entries import pack_entry, pack_publish

@@ -12,16 +12,19 @@ import inspect
 import os
 import threading
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypedDict, Unpack, cast
 
 import peer
-from peer.assembly import follower_for
+from peer.assembly import PeerParts, follower_for
 from peer.content.manifest import Manifest
+from peer.fetching_peer import parts_of
 from peer.node import Peer
 from peer.progress import Fetched, Progress
+from tracker_raft.client.base import AddressesOrCluster
 from tracker_raft.client.references import Reference, reference_of
-from tracker_raft.client.tracker_client import AddressesOrCluster
 from tracker_raft.protocol.meta import Meta
 from tracker_raft.settings import Settings
 from tracker_raft.support.arguments import (
@@ -476,7 +479,7 @@ def follow(
     return follower_for(load, children)(
         reference_of(name),
         dest,
-        lambda: Peer(**own),
+        partial(_own_peer, own),
         cancel,
         signed_by=signed_by,
         fresh=fresh,
@@ -542,3 +545,9 @@ def list_files(
             deadline_s=deadline_s,
             stall_timeout_s=stall_timeout_s,
         )
+
+
+@contextmanager
+def _own_peer(own: PeerSettings) -> Iterator[PeerParts]:
+    with Peer(**own) as peer:
+        yield parts_of(peer)

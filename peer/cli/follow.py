@@ -22,7 +22,9 @@ from peer.cli.options import (
     timeout_option,
 )
 from peer.cli.status_files import StatusFile, place_of
+from peer.fetching_peer import parts_of
 from peer.files.destination import NewerCopy
+from peer.node import Peer
 from peer.progress import Progress
 from peer.transfer.download.name_watch import check_followed
 from tracker_raft.cli.common import check_no_path, downloads_dir, emit_json, error_text, json_option
@@ -109,7 +111,7 @@ def follow(
         outputs.serve(as_json=as_json)
     with (
         stopped_by_signals(),
-        make_peer(trackers, **settings) as peer,
+        make_peer(Peer, trackers, **settings) as peer,
     ):
         bar = ExitStack()  # the bar and the row in `downloads`, only while a version arrives
         displays: list[Callable[[Progress], None]] = []
@@ -160,7 +162,7 @@ def follow(
                 for fetched in following.follow(
                     name,
                     output,
-                    peer=peer,
+                    peer=parts_of(peer),
                     client=peer.client,
                     signed_by=signed_by,
                     fresh=fresh,
@@ -176,7 +178,7 @@ def follow(
                     stall_timeout_s=timeout_s,
                     deadline_s=deadline_s,
                 ):
-                    manifest = peer.fetcher.destinations.delivered(fetched)
+                    manifest = parts_of(peer).fetcher.destinations.delivered(fetched)
                     if not as_json and (line := changes.line(fetched, manifest)):
                         echo(line)
                     else:

@@ -7,7 +7,7 @@ from typing import Any
 
 from peer.cli.path_hints import get_command
 from peer.fetching.folder_search import FoundFile, search
-from peer.node import Peer
+from peer.fetching_peer import FetchingPeer, parts_of
 from peer.transfer.download.downloader import NoSource
 from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.origins.client import OriginState
@@ -34,8 +34,10 @@ class Inside:
         timeout_s: float | None,
         is_exact: bool,
     ) -> None:
-        with Peer(client=client, settings=settings) as peer:
-            found = search(peer.sources, records, match, timeout_s, moves_on=not is_exact)
+        with FetchingPeer(client=client, settings=settings) as peer:
+            found = search(
+                parts_of(peer).fetcher.sources, records, match, timeout_s, moves_on=not is_exact
+            )
         self.files, self._is_exact = found.files, is_exact
         self._unread = [(one.name, one.version, why) for one, why in found.unread]
         self._unread += [(one.name, 0, AT_ORIGIN) for one in bound]

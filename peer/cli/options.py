@@ -8,8 +8,8 @@ from typing import Any, TypeVar
 
 import click
 
+from peer.fetching_peer import FetchingPeer
 from peer.limits import PeerLimits
-from peer.node import Peer
 from peer.transfer.download.downloader import NoSource
 from tracker_raft.cli.common import given_path
 from tracker_raft.cli.selection import cluster_meant
@@ -169,7 +169,8 @@ def naming_timeout() -> Iterator[None]:
         ) from error
 
 
-def make_peer(
+def make_peer[Made: FetchingPeer](
+    kind: type[Made],
     trackers: str | None,
     *,
     listen: str | None,
@@ -182,9 +183,9 @@ def make_peer(
     http: str | None,
     no_agent: bool = False,
     **more: Any,
-) -> Peer:
-    """Create a :class:`Peer` from command-line options, passing ``more`` on to it. Invalid settings
-    raise :class:`click.UsageError`."""
+) -> Made:
+    """Create a peer of the class ``kind`` from command-line options, passing ``more`` on to it.
+    Invalid settings raise :class:`click.UsageError`."""
     settings = cluster_meant(trackers).but(
         bind=listen,
         advertise=advertise,
@@ -195,7 +196,7 @@ def make_peer(
         pieces=None if pieces is None else pieces_of(pieces),
     )
     try:
-        peer = Peer(settings=settings, http=http, agent=False if no_agent else None, **more)
+        peer = kind(settings=settings, http=http, agent=False if no_agent else None, **more)
     except BadRequest as error:
         raise click.UsageError(str(error)) from None
     if peer.http is not None:

@@ -17,8 +17,8 @@ from peer.content.file_filter import pattern_for
 from peer.content.tree import FileTree
 from peer.fetching.folder_search import read_manifest
 from peer.fetching.inner_paths import ADVICE, inner_paths, readings
+from peer.fetching_peer import FetchingPeer, parts_of
 from peer.files.destination import is_vacant
-from peer.node import Peer
 from tracker_raft.cli.common import ARGUMENTS
 from tracker_raft.cli.selection import cluster_meant, settings_given
 from tracker_raft.errors import P2PError
@@ -58,11 +58,11 @@ def meant_by(text: str, trackers: str | None) -> Meant | None:
     unknown = None
     with (
         suppress(P2PError, OSError, click.UsageError),
-        Peer(settings=cluster_meant(trackers)) as peer,
+        FetchingPeer(settings=cluster_meant(trackers)) as peer,
     ):
-        for folder, path, record in inner_paths(peer.trackers, text):
+        for folder, path, record in inner_paths(parts_of(peer).trackers, text):
             try:
-                tree = FileTree(read_manifest(peer.sources, record, MANIFEST_S))
+                tree = FileTree(read_manifest(parts_of(peer).fetcher.sources, record, MANIFEST_S))
             except P2PError:
                 unknown = unknown or Meant(folder, record.name, path, None)
                 continue

@@ -17,7 +17,7 @@ import click
 from peer.cli.display import ProgressDisplay
 from peer.cli.options import STANDARD_OUTPUT, naming_timeout
 from peer.cli.status_files import StatusFile
-from peer.node import Peer, agent_and_store_of, fetcher_of
+from peer.fetching_peer import FetchingPeer, parts_of
 from peer.progress import Progress
 from peer.reading.streaming import Write, stream
 from peer.reading.window import INCOMPLETE
@@ -43,7 +43,7 @@ def refuse_options(given: Mapping[str, bool]) -> None:
         )
 
 
-def pipe(peer: Peer, request: FetchRequest, wait_s: float | None = None) -> None:
+def pipe(peer: FetchingPeer, request: FetchRequest, wait_s: float | None = None) -> None:
     """Write the file of ``request`` to standard output. Progress shows only if that is a file,
     because a pager or the text itself needs the terminal."""
     fd = sys.stdout.fileno()
@@ -65,7 +65,9 @@ def pipe(peer: Peer, request: FetchRequest, wait_s: float | None = None) -> None
             if show is not None:
                 show(moment)
 
-        stream(fetcher_of(peer), agent_and_store_of(peer), replace(request, progress=report), write)
+        stream(
+            parts_of(peer).fetcher, parts_of(peer).local, replace(request, progress=report), write
+        )
     if terminal is not None:
         terminal.show(memoryview(b""), is_last=True)
 

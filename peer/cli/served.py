@@ -5,7 +5,7 @@ from __future__ import annotations
 import threading
 from contextlib import suppress
 
-from peer.node import Peer
+from peer.fetching_peer import FetchingPeer, parts_of
 from tracker_raft.client.unserved import unserved
 from tracker_raft.errors import LocalError, P2PError
 from tracker_raft.protocol.records import FileRecord
@@ -58,10 +58,12 @@ class ServedContents:
         raise LocalError(f"the files are no longer served: {self._reasons[-1]}. {self._cure}")
 
 
-def warn_of_only_copies(peer: Peer, records: list[FileRecord], *, is_watched: bool = False) -> None:
+def warn_of_only_copies(
+    peer: FetchingPeer, records: list[FileRecord], *, is_watched: bool = False
+) -> None:
     contents = (one.content for one in records)
     try:
-        alone = unserved(peer.trackers, contents, besides=peer.id, deadline_s=LEAVING_S)
+        alone = unserved(parts_of(peer).trackers, contents, besides=peer.id, deadline_s=LEAVING_S)
     except P2PError:
         return  # trackers that do not answer must not delay the end
     if names := [one.versioned for one in records if one.content in alone]:

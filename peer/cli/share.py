@@ -216,7 +216,7 @@ def share(
     served = ServedContents(BATCH_FILES_MAX + 1)  # until the number of shared files is known
     if watch:
         served = ServedContents(cure=WATCH_CURE)
-    with stopped_by_signals(), make_peer(trackers, **settings) as peer:
+    with stopped_by_signals(), make_peer(Peer, trackers, **settings) as peer:
         with (
             announcing_dropped(peer.client, name or share_name(path))
             if replace and not each

@@ -30,6 +30,7 @@ from peer.cli.options import (
 from peer.cli.served import ServedContents, warn_of_only_copies
 from peer.cli.status_files import StatusFile
 from peer.content.file_filter import PATTERNS_MAX, compile_patterns, patterns_of
+from peer.fetching_peer import FetchingPeer, parts_of
 from peer.progress import Progress
 from peer.transfer.download.downloader import Download, DownloadOptions
 from peer.transfer.download.request import FetchRequest, until
@@ -173,14 +174,14 @@ def get(
 
         of_paths = {"--update": update, "--link": link, "--seed": seed, "--durable": durable}
         piping.refuse_options({"--json": as_json, "--delete": delete, **of_paths})
-        with stopped_by_signals(), make_peer(trackers, **settings) as peer:
+        with stopped_by_signals(), make_peer(FetchingPeer, trackers, **settings) as peer:
             request = FetchRequest(
                 name_or_id,
                 DownloadOptions(patterns_of(include, exclude), until_s=until(deadline_s)),
                 signed_by=signed_by,
                 stall_timeout_s=timeout_s,
                 fresh=fresh,
-                offline=peer.is_offline(fresh, offline),
+                offline=parts_of(peer).fetcher.sources.asks_no_tracker(fresh, offline),
                 moves_on=True,
             )
             piping.pipe(peer, request, wait_s)
@@ -191,7 +192,7 @@ def get(
     place = status_files.place_of(name_or_id, output)
     with (
         stopped_by_signals(),
-        make_peer(trackers, **settings) as peer,
+        make_peer(FetchingPeer, trackers, **settings) as peer,
         StatusFile(downloads_dir(), name_or_id, place) as status,
     ):
         try:

@@ -13,6 +13,7 @@ from typing import Final
 
 from peer.tasks import Cancel, Scope, interrupted_by
 from peer.trackers import Trackers
+from tracker_raft.client.calls.names import lookup_at
 from tracker_raft.errors import Refused
 from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.system.cancel import interrupting
@@ -45,7 +46,7 @@ def hedged_lookup(scope: Scope, client: Trackers, name: str, deadline_s: float) 
     except queue.Empty:
         left_s = deadline_s * (1 - HEAD_START)
         for tracker in client.endpoints:
-            start(partial(client.lookup_at, tracker, name, deadline_s=left_s), Refused)
+            start(partial(lookup_at, client, tracker, name, left_s), Refused)
         result = results.get()  # the usual one ends at its deadline
     if isinstance(result, Exception):
         raise result

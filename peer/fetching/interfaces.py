@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from pathlib import Path
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 from peer.transfer.download.downloader import FallbackSource
 
@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from peer.transfer.download.downloader import Download
     from peer.transfer.download.interfaces import FindPeers, PieceSource
     from peer.transfer.download.request import FetchRequest, Resolved, ResolvedRequest
+    from tracker_raft.client.transport.deadline import Deadline
     from tracker_raft.protocol.records import FileRecord, PeerRecord
 
 
@@ -122,6 +123,19 @@ class HostSource(Protocol):
     def path(self, request: ResolvedRequest, timeout_s: float) -> Path:
         """Return the path of a version in the store, as :meth:`peer.node.Peer.path` does."""
 
+    def has_halted(self, reference: str, record: FileRecord, deadline: Deadline) -> bool:
+        """Return whether hosts have stopped switching ``reference`` to this version, which takes it
+        back. Errors of the trackers pass through."""
+
+    def warn_of_bad_release(self, request: FetchRequest, fetched: Fetched) -> None:
+        """Log a warning if hosts have stopped switching to the fetched version, or gone back."""
+
+
+class Origin(NamedTuple):
+    url: str
+    draft: bytes
+    sha256: bytes
+
 
 class LastResort(FallbackSource, Protocol):
     """Reads the origin of a version when no peer has its pieces."""
@@ -135,6 +149,9 @@ class Origins(Protocol):
 
     def is_bound(self, request: FetchRequest) -> bool:
         """Return whether the request's name is bound to an origin."""
+
+    def origin_of(self, name: str) -> Origin | None:
+        """Return the origin of a name that is not published, or None. Raises nothing."""
 
     def resolve(
         self, fetcher: Fetcher, request: FetchRequest, *, only_by_agent: bool = False

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator
 from typing import Final
 
-from tracker_raft.client.tracker_client import TrackerClient
+from peer.trackers import Trackers
 from tracker_raft.errors import BadRequest, NotFound
 from tracker_raft.support.values import hex_digits
 
@@ -32,7 +32,7 @@ def digits_of(text: str) -> str | None:
     return digits if digits is not None and len(digits) >= SHOWN_CHARS else None
 
 
-def published(trackers: TrackerClient, deadline_s: float | None) -> Iterator[bytes]:
+def published(trackers: Trackers, deadline_s: float | None) -> Iterator[bytes]:
     """The content of each version that the caller may read. Raises :class:`TooManyNames`."""
     longer = []
     for count, record in enumerate(trackers.files(deadline_s=deadline_s), 1):

@@ -117,6 +117,10 @@ class Sources(Struct, frozen=True):
         """Whether requests ask no tracker by default. An agent ignores that setting."""
         return self.settings.offline and not self.host.is_agent
 
+    def asks_no_tracker(self, fresh: bool, offline: bool | None) -> bool:
+        """Whether a call with these arguments does without the trackers."""
+        return self.is_offline and not fresh if offline is None else offline
+
     def timeout_s(self, request: FetchRequest) -> float:
         """Return how long ``request`` may go without progress."""
         given_s = request.stall_timeout_s

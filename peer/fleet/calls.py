@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import dataclasses
 import os
 import threading
 from collections.abc import Callable, Iterator, Sequence
@@ -10,34 +9,33 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, cast
 
-import tracker_raft
-from peer.fetching.calls import PeerCalls, content_of, ends_at_close
-from peer.fetching.cancelling import cancellable
-from peer.fleet.fetching.bad_releases import has_halted
-from peer.fleet.fetching.host import Host
+from peer.fetching.calls import content_of, ends_at_close, request_for
+from peer.fetching_peer import FetchingPeer
+from peer.fleet.fetching.locating import locate
 from peer.progress import Progress
 from peer.tasks import Cancel
 from peer.tasks.foreign import cancelled_by
-from peer.transfer.download.request import Resolved
 from tracker_raft.client.references import Reference, reference_of
+from tracker_raft.client.tracker_client import TrackerClient
+from tracker_raft.fleet.client.calls.copies import VersionCopies
 from tracker_raft.protocol.meta import Meta
-from tracker_raft.protocol.records import FileRecord
-from tracker_raft.settings import Settings
-from tracker_raft.support.arguments import Duration, Selector, as_text, in_seconds
+from tracker_raft.support.arguments import Duration, Selector, as_text, checked_methods, in_seconds
 from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 if TYPE_CHECKING:
     from peer.fleet.pushing import Pushed
-    from peer.fleet.pushing.interfaces import PushingPeer
-    from peer.fleet.store.store import ContentStore
-    from peer.following.options import HasHalted
 
 
-class FleetCalls(PeerCalls):
-    """Pushes versions, finds them in the store of this host, and serves the agent."""
+@checked_methods
+class FleetCalls(FetchingPeer):
+    """Pushes versions, and finds them in the store of this host."""
 
-    settings: Settings
-    host: Host
+    _client_class = TrackerClient
+
+    @property
+    def client(self) -> TrackerClient:
+        """The client for the trackers."""
+        return cast(TrackerClient, self._own.latest.trackers)
 
     @ends_at_close(has_token=True)
     def push(
@@ -63,7 +61,7 @@ class FleetCalls(PeerCalls):
         remove: str | Sequence[str] = (),
         expect: int | None = None,
         replace: bool = False,
-        progress: Callable[[tracker_raft.VersionCopies], object] | None = None,
+        progress: Callable[[VersionCopies], object] | None = None,
         deadline_s: Duration | None = None,
         cancel: threading.Event | None = None,
     ) -> Pushed:
@@ -128,6 +126,7 @@ class FleetCalls(PeerCalls):
         with LATE_IMPORT:
             from peer.files.selection import Selection
             from peer.fleet.pushing import Push, PushRequest  # most programs push nothing
+            from peer.fleet.pushing.pushing_peer import PushingPeer
             from peer.fleet.pushing.request import default_name, path_of
         base_content = None if base is None else content_of(base)
         base = None if base is None else reference_of(base)
@@ -154,12 +153,16 @@ class FleetCalls(PeerCalls):
             expect=expect,
             replace=replace,
         )
-        terms = cast("PushingPeer", self), request, self.settings.agent, in_seconds(deadline_s)
-        with _either(cancel, self._closing) as stop, closing(Push(*terms, stop)) as job:
+        peer, agent = PushingPeer(self, self.client), self._parts.settings.agent
+        with (
+            _either(cancel, self._fetcher.work.closing) as stop,
+            closing(Push(peer, request, agent, in_seconds(deadline_s), stop)) as job,
+        ):
             pushed = job.run(on_copies=progress)
             job.log_misfit()
             return job.wait(pushed) if wait else pushed
 
+    @ends_at_close(has_token=True)
     def path(
         self,
         name_or_id: Reference | bytes,
@@ -208,53 +211,10 @@ class FleetCalls(PeerCalls):
             >>> with peer.Peer() as one:
             ...     weights = one.path("models/a").read_bytes()
         """
-        return self.locate(
-            name_or_id,
-            signed_by=signed_by,
-            fresh=fresh,
-            offline=offline,
-            stall_timeout_s=stall_timeout_s,
-            deadline_s=deadline_s,
-            progress=progress,
-            cancel=cancel,
-        )[0]
-
-    @ends_at_close(has_token=True)
-    def locate(
-        self,
-        name_or_id: Reference | bytes,
-        *,
-        signed_by: str | Sequence[str],
-        fresh: bool,
-        offline: bool | None,
-        stall_timeout_s: Duration | None,
-        deadline_s: Duration | None,
-        progress: Callable[[Progress], object] | None,
-        cancel: threading.Event | None = None,
-    ) -> tuple[Path, Resolved]:
-        """Internal: return the path of a version in this host's store, as :meth:`path` does,
-        together with the resolved version."""
-        request = self._request(name_or_id, signed_by, fresh, offline, deadline_s)
-        request = dataclasses.replace(request, stall_timeout_s=in_seconds(stall_timeout_s))
-        with cancellable(cancel, progress, self._closing) as (token, report):
-            return self._fetcher.path(dataclasses.replace(request, cancel=token, progress=report))
-
-    def has(self, name: str) -> bool:
-        """Whether this host can resolve a name without trackers, to a content of its store."""
-        return self.host.binding(name) is not None
-
-    def own_store(self, store: ContentStore) -> None:
-        """Make this peer the agent of ``store``. It then ignores the setting ``offline``."""
-        self.host.own = store
-
-    def verify_earlier(self, record: FileRecord, asked: str) -> None:
-        """Internal: check the signature of a version that ``asked`` stood for earlier. Unlike
-        :meth:`verify`, it does not record that version as the name's current one."""
-        self._fetcher.resolver.check_earlier(record, asked)
-
-    @property
-    def _has_halted(self) -> HasHalted:
-        return has_halted
+        request = request_for(
+            self._fetcher.sources, name_or_id, signed_by, fresh, offline, deadline_s
+        )
+        return locate(self._fetcher, request, in_seconds(stall_timeout_s), progress, cancel)[0]
 
 
 class _Either(threading.Event):

@@ -14,7 +14,7 @@ from peer.following.replaced import ReplacedInPlace
 from peer.following.start import checked_for
 from peer.progress import Fetched, Progress
 from peer.tasks import Cancel
-from tracker_raft.client.tracker_client import TrackerClient
+from peer.trackers import Trackers
 from tracker_raft.errors import Forbidden, P2PError
 from tracker_raft.protocol.records import FileRecord
 
@@ -24,7 +24,7 @@ def follow(
     dest: str | os.PathLike[str] | None = None,
     *,
     peer: FollowingPeer,
-    client: TrackerClient,
+    client: Trackers,
     signed_by: str | Sequence[str] = (),
     fresh: bool = False,
     offline: bool | None = None,

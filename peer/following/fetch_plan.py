@@ -19,6 +19,7 @@ from __future__ import annotations
 from enum import Enum, auto
 from typing import Final, NamedTuple
 
+from peer.fetching.interfaces import Origin
 from tracker_raft.protocol.records import FileRecord
 
 ORIGIN_RETRY_S: Final = 5.0
@@ -33,12 +34,6 @@ class Action(Enum):
     WAIT = auto()
     PAUSE = auto()
     """Wait, but only for a limited time."""
-
-
-class Origin(NamedTuple):
-    url: str
-    draft: bytes
-    sha256: bytes
 
 
 class Meaning(NamedTuple):

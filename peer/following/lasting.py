@@ -22,8 +22,8 @@ from peer.following.options import LOG, FollowingPeer, FollowOptions
 from peer.following.versions import Failure, Versions
 from peer.progress import Fetched
 from peer.tasks import Cancel
+from peer.trackers import Trackers
 from peer.transfer.download.request import FetchRequest
-from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.client.transport.outages import (
     NO_ANSWER,
     RETRY_S,
@@ -55,7 +55,7 @@ class Lasting:
     """Gives the versions that the trackers name, across their outages. One thread uses it."""
 
     def __init__(
-        self, peer: FollowingPeer, client: TrackerClient, options: FollowOptions, to: Destination
+        self, peer: FollowingPeer, client: Trackers, options: FollowOptions, to: Destination
     ) -> None:
         self.last: Fetched | None = None
         """The version that was given last, and is not given again."""

@@ -10,14 +10,15 @@ from functools import partial
 from typing import Final
 
 from peer.fetching.fetcher import Fetcher
-from peer.following.fetch_plan import Meaning, Origin
+from peer.fetching.interfaces import Origin
+from peer.following.fetch_plan import Meaning
 from peer.following.options import FollowOptions
 from peer.tasks import Cancel
 from peer.tasks.path_watch import PathWatch
+from peer.trackers import Trackers
 from peer.transfer.download.downloader import DownloadOptions
 from peer.transfer.download.name_watch import RETRY_S, NameWatch
 from peer.transfer.download.request import FetchRequest, Resolved
-from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.client.trust.decision import ANYBODY, signers_of
 from tracker_raft.errors import NotFound, P2PError
 from tracker_raft.protocol.records import FileRecord
@@ -38,12 +39,13 @@ class Looks:
     def __init__(
         self,
         fetcher: Fetcher,
-        client: TrackerClient,
+        client: Trackers,
         options: FollowOptions,
         stop: Cancel,
         on_heard: Callable[[bool], object],
     ) -> None:
-        self._resolver, self._host, self._client = fetcher.resolver, fetcher.sources.host, client
+        self._resolver, self._host = fetcher.resolver, fetcher.sources.host
+        self._origins = fetcher.sources.origins
         self._options, self._stop, self._on_heard = options, stop, on_heard
         deadline_s = options.deadline_s or client.config.deadline_s
         answered, is_strict = partial(on_heard, True), options.deadline_s is not None
@@ -101,10 +103,7 @@ class Looks:
 
     def origin(self) -> Origin | None:
         name = self._options.name
-        with suppress(P2PError):  # the watch reports trackers that do not answer
-            if "@" not in name and (state := self._client.origin(name).origin) is not None:
-                return Origin(state.url, state.draft, state.sha256)
-        return None
+        return None if "@" in name else self._origins.origin_of(name)
 
     def wait(self, quiet_s: float, *, is_limited: bool) -> None:
         """Wait for a change since the last look, or with ``is_limited``, for a pause. That grows

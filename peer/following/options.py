@@ -10,8 +10,6 @@ from typing import Final, Protocol
 
 from peer.fetching.fetcher import Fetcher
 from peer.progress import Progress
-from tracker_raft.client.tracker_client import TrackerClient
-from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.errors import P2PError
 from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.output.last_resort import always_heard
@@ -19,23 +17,12 @@ from tracker_raft.support.output.last_resort import always_heard
 LOG: Final = always_heard(logging.getLogger("peer.following"))
 """The log of all followers. They work in the background, so it is their only voice."""
 
-HasHalted = Callable[[TrackerClient, str, FileRecord, Deadline], bool]
-"""Tells whether the release of a version under a reference has halted, which takes it back."""
-
 
 class FollowingPeer(Protocol):
     """The parts of a :class:`~peer.node.Peer` that a follower uses."""
 
     @property
     def fetcher(self) -> Fetcher: ...
-
-    @property
-    def client(self) -> TrackerClient: ...
-
-    def is_offline(self, fresh: bool, offline: bool | None) -> bool: ...
-
-    @property
-    def _has_halted(self) -> HasHalted: ...
 
 
 @dataclass(frozen=True)

@@ -43,7 +43,10 @@ def iterator(
 
 def checked_for(peer: FollowingPeer, options: FollowOptions) -> FollowOptions:
     """Return ``options`` with the peer's defaults. Raises :class:`BadRequest`."""
-    name, offline = check_followed(options.name), peer.is_offline(options.fresh, options.offline)
+    name, offline = (
+        check_followed(options.name),
+        peer.fetcher.sources.asks_no_tracker(options.fresh, options.offline),
+    )
     given = name, DownloadOptions(), options.dest, options.signed_by
     FetchRequest(*given, fresh=options.fresh, seed=options.seed, offline=offline)
     return replace(options, name=name, offline=offline)
@@ -59,7 +62,7 @@ def run_follower[AnyPeer: FollowingPeer, AnyHandover: Handover](
     """Do the work of a follower's thread. ``deliver`` gives versions to the handover, until its
     token is set."""
     with owner() as peer, cancellable(cancel, options.progress) as (token, report):
-        options = checked_for(peer, options)  # in a forked child, this builds the peer again
+        options = checked_for(peer, options)
         work, ended = peer.fetcher.work, Cancel(handover.closed, token or Cancel())
         options = replace(options, progress=report and work.callback(report))
         stop = Cancel(ended, work.closing)
@@ -83,7 +86,7 @@ def _on_demand(
     stop: Cancel,
 ) -> None:
     with closing(_ReplacedOnDemand(peer.fetcher, options, handover)) as destination:
-        lasting = Lasting(peer, peer.client, options, destination)
+        lasting = Lasting(peer, peer.fetcher.sources.trackers, options, destination)
         lasting.last = handover.last
         with closing(lasting.versions(stop)) as versions:
             for fetched in versions:

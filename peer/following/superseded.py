@@ -10,7 +10,6 @@ from contextlib import suppress
 from typing import Final
 
 from peer.following.catching_up import Pace, goes_back, was_taken_back
-from peer.following.options import HasHalted
 from peer.progress import Progress
 from peer.tasks import Cancel, interrupted_by
 from peer.transfer.download.downloader import Cancelled
@@ -52,7 +51,7 @@ class CancelWhenSuperseded(Cancel):
         clock: Callable[[], float] = time.monotonic,
         *,
         pace: Pace,
-        has_halted: HasHalted,
+        has_halted: Callable[[str, FileRecord, Deadline], bool],
         linked: Callable[[], FileRecord | None] = lambda: None,
     ) -> None:
         super().__init__(*([] if cancel is None else [cancel]))
@@ -122,7 +121,7 @@ class CancelWhenSuperseded(Cancel):
     def _judge(self, record: FileRecord, present: FileRecord, deadline: Deadline) -> None:
         """Find out whether ``record`` was taken back, also if a later release has followed."""
         is_older = goes_back(record, present, ())
-        if is_older or self._has_halted(self._watch.client, self._name, record, deadline):
+        if is_older or self._has_halted(self._name, record, deadline):
             self._is_taken_back = True
             return
         if self._earlier is None:

@@ -22,9 +22,9 @@ from peer.following.options import FollowingPeer, FollowOptions
 from peer.following.superseded import CancelWhenSuperseded
 from peer.progress import Fetched
 from peer.tasks import Cancel
+from peer.trackers import Trackers
 from peer.transfer.download.downloader import DownloadOptions
 from peer.transfer.download.request import FetchRequest
-from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.errors import BadRequest, LocalError, NotTrusted, P2PError
 from tracker_raft.protocol.fields import PIECE_BYTES_MIN, ContentId
 from tracker_raft.protocol.records import FileRecord
@@ -49,13 +49,14 @@ class Versions:
     def __init__(
         self,
         peer: FollowingPeer,
-        client: TrackerClient,
+        client: Trackers,
         options: FollowOptions,
         fetch: Callable[[FetchRequest], Fetched],
         stop: Cancel,
         on_heard: Callable[[bool], object],
     ) -> None:
-        fetcher, self._has_halted = peer.fetcher, peer._has_halted
+        fetcher = peer.fetcher
+        self._has_halted = fetcher.sources.local.has_halted
         self._host, self._client, self._options = fetcher.sources.host, client, options
         self._fetch, self._stop, self._on_heard = fetch, stop, on_heard
         self._looks = Looks(fetcher, client, options, stop, on_heard)

@@ -22,8 +22,10 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, NoReturn, Self
 
+from peer.fetching_peer import parts_of
 from peer.fleet.agent.agent import Agent
 from peer.fleet.agent.bound import BoundNames
+from peer.fleet.agent.origin_peer import OriginPeer
 from peer.fleet.agent.ownership import listening_for_servers
 from peer.fleet.agent.shared_layers import warn_of_sharing
 from peer.fleet.agent.shell_commands import check_commands, shell_commands
@@ -38,9 +40,9 @@ from peer.gateways.oci.options import OciOptions
 from peer.gateways.reader import AgentReader
 from peer.gateways.s3.gateway import S3Gateway
 from peer.gateways.s3.options import S3Options
-from peer.node import Peer, agent_and_store_of, fetcher_of
+from peer.node import Peer
 from peer.support.http_thread import HttpThread
-from peer.trackers import Trackers, native
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.fleet.switch_settings import (
     command_and_limit,
     command_of,
@@ -91,7 +93,7 @@ class HostAgent:
         self,
         store: ContentStore,
         peer: Peer,
-        trackers: Trackers,
+        trackers: TrackerClient,
         listener: socket.socket,
         *,
         labels: Mapping[str, str] | None = None,
@@ -107,7 +109,8 @@ class HostAgent:
         labels_file: Path | None = None,
         server_group: int | None = None,
     ) -> None:
-        settings = peer.settings.but(
+        parts = parts_of(peer)
+        settings = parts.settings.but(
             on_switch=None if on_switch is None else command_of(on_switch),
             switch_timeout_s=None if switch_timeout_s is None else timeout_of(switch_timeout_s),
             switch=None if switch is None else name_commands_of(switch),
@@ -115,12 +118,11 @@ class HostAgent:
         check_commands(settings, store.directory, paths)
         readers = with_servers(readers, server_group, paths)
         place = Path(listener.getsockname().removesuffix(".new"))  # it was renamed since
-        fetcher, limits = fetcher_of(peer), (settings.switch, None, settings.switch_timeout_s)
+        fetcher, limits = parts.fetcher, (settings.switch, None, settings.switch_timeout_s)
         with ExitStack() as ends:
             self.agent = agent = Agent(
                 store,
                 peer,
-                fetcher,
                 trackers,
                 place,
                 labels=labels,
@@ -137,11 +139,16 @@ class HostAgent:
             scope = agent.scope.child()
             ends.callback(scope.cancel.set)
             bound = BoundNames(
-                store, peer, scope, on_event, wakeups=core.wakeups, unfinished=agent.unfinished
+                store,
+                OriginPeer(parts),
+                scope,
+                on_event,
+                wakeups=core.wakeups,
+                unfinished=agent.unfinished,
             )
             ends.callback(bound.close)
             self._reader = reader = AgentReader(
-                fetcher, agent_and_store_of(peer), scope, store, core.fetches, bound.first
+                fetcher, parts.local, scope, store, core.fetches, bound.first
             )
             interface = Interface(peer, store, core.fetches, bound, reader, scope)
             if mirror is not None or oci is not None:
@@ -181,7 +188,7 @@ class HostAgent:
                 ends.callback(self.oci.close)
                 if oci.shared:
                     core.serving.share(self.oci.shared)
-                    pulling.every("oci-share", partial(warn_of_sharing, native(trackers)))
+                    pulling.every("oci-share", partial(warn_of_sharing, trackers))
             if mirror is not None or oci is not None:
                 self._preheat = Preheat(
                     pull_through.files,
@@ -193,11 +200,11 @@ class HostAgent:
                 )
                 pull_through.private.watch_removals(self._preheat.removed)
             if s3 is not None:
-                self.s3 = S3Gateway(s3, scope, reader, peer.trackers, interface.responder)
+                self.s3 = S3Gateway(s3, scope, reader, peer.client, interface.responder)
                 ends.callback(self.s3.close)
             store.watch_removals(self._removed)
             agent.start(bound=bound, repos=self._preheat)
-            answer = with_workers(interface.answer, agent.workers, peer.host.cluster)
+            answer = with_workers(interface.answer, agent.workers, parts.host.cluster)
             answer = HealthRoute(answer, store, scope)
             ends.callback(HttpThread(scope, listener, answer, limits=DATA).close)
             if server_group is not None:
@@ -205,10 +212,10 @@ class HostAgent:
                     listening_for_servers(self.paths.directory, server_group)
                 )
                 agent.watchdog.watch(self.paths.directory / WORKERS_SOCKET)
-                answer = with_workers(None, agent.workers, peer.host.cluster)
+                answer = with_workers(None, agent.workers, parts.host.cluster)
                 ends.callback(HttpThread(scope, shared, answer, limits=DATA).close)
             ends.callback(agent.workers.close)
-            peer.add_pages(interface.answer_web)
+            parts.add_pages(interface.answer_web)
             self._ends = ends.pop_all()
 
     def wait(self) -> NoReturn:

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from typing import Unpack
 
 from peer.api import PeerSettings, with_peer_settings
+from peer.fleet.pushing.pushing_peer import PushingPeer
 from peer.fleet.pushing.request import PushRequest
 from peer.node import Peer
 from peer.origins.pushing.urls import PublishedArtifact as PublishedArtifact
@@ -75,7 +76,7 @@ def publish_url(
     limit = None if deadline_s is None else Deadline(in_seconds(deadline_s))
     terms = b"" if sha256 is None else bytes(content_bytes(sha256)), readers, in_bytes_s(bytes_s)
     with Peer(**own) as peer:
-        return UrlPublication(peer, request, url, *terms, limit).run()
+        return UrlPublication(PushingPeer(peer, peer.client), request, url, *terms, limit).run()
 
 
 @with_peer_settings

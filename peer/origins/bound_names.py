@@ -34,6 +34,7 @@ from peer.transfer.download.request import FetchRequest, Resolved, ResolvedReque
 from peer.transfer.download.time_limits import MORE_TIME, for_agent
 from tracker_raft.errors import NotFound, Unavailable
 from tracker_raft.origins.client import OriginState
+from tracker_raft.origins.reading_client import OriginClient
 from tracker_raft.protocol.fields import PIECE_BYTES_MIN, ContentId, parse_content_hex
 from tracker_raft.protocol.meta import origin_note
 from tracker_raft.protocol.records import FileRecord
@@ -53,7 +54,7 @@ def read_to_destination(fetcher: Fetcher, request: FetchRequest) -> Read | None:
     def place_of(_draft: bytes) -> Path:  # the files have been listed by now
         place = place_for(request.dest, request.name, None, update=request.options.update)
         if fetcher.destinations.meets_folder(request, folder := behind_symlink(place)):
-            state = fetcher.sources.trackers.origin(request.name).origin
+            state = OriginClient(fetcher.sources.trackers).origin(request.name).origin
             if has_size_of_file(state.manifest_bytes, state.size, piece_bytes_for(state.size)):
                 return place_of_file(request, place, None)
         return folder

@@ -18,7 +18,8 @@ from peer.origins.offers import Reading
 from peer.tasks import Scope, interrupted_by
 from peer.trackers import Trackers
 from tracker_raft.errors import P2PError
-from tracker_raft.origins.client import OriginState, PartClaim
+from tracker_raft.origins.client import OriginState
+from tracker_raft.origins.reading_client import OriginClient, PartClaim
 from tracker_raft.support.net.least_rate import Lag
 
 STALL_S: Final = 60.0
@@ -48,7 +49,8 @@ class ClaimHolder:
     ) -> None:
         self._pause, self._sharing = pause, sharing
         self._scope, self._is_renewing = Scope(), False
-        self._trackers, self._peer, self._state = trackers, peer, state
+        self._peer, self._state = peer, state
+        self._origin_calls = OriginClient(trackers)
         self._claim: PartClaim | None = None
         self._others: list[PartClaim] = []
         """The claims that are held only to keep other peers from reading."""
@@ -121,7 +123,7 @@ class ClaimHolder:
             if not (self.is_offering and is_due):
                 return
             self._is_taken, old, state = True, self.claim, self._state
-            new = self._trackers.claim_part(state.name, self._peer, draft=state.draft)
+            new = self._origin_calls.claim_part(state.name, self._peer, draft=state.draft)
             if new is not None and (new.part, new.done) == (old.part, old.done):
                 self.renewed(new)
                 self.offered_s = None
@@ -180,7 +182,9 @@ class ClaimHolder:
         self._counted_s, self._is_pausing = self._counted_s + seconds, True
         try:
             with suppress(P2PError), interrupted_by(None):  # no claim is granted unseen
-                while draft and (claim := self._trackers.claim_part(name, self._peer, draft=draft)):
+                while draft and (
+                    claim := self._origin_calls.claim_part(name, self._peer, draft=draft)
+                ):
                     self._others.append(claim)
                     self._start(claim)
                     if len(self._others) >= self._state.readers:
@@ -194,7 +198,7 @@ class ClaimHolder:
         """Give a claimed part back to the trackers, without reporting an error. If that fails, its
         lease expires."""
         with suppress(P2PError), interrupted_by(None):
-            self._trackers.release_part(self._state.name, self._peer, claim)
+            self._origin_calls.release_part(self._state.name, self._peer, claim)
 
     def close(self) -> None:
         """Stop renewing. It is idempotent."""
@@ -213,5 +217,5 @@ class ClaimHolder:
             claims.insert(0, self._claim)
         for claim in claims if self.stalled_s < 0 else ():
             with suppress(P2PError):  # the reader's next report tells it if the claim is over
-                self._trackers.report_part(self._state.name, self._peer, claim)
+                self._origin_calls.report_part(self._state.name, self._peer, claim)
         return every_s

@@ -16,13 +16,14 @@ from peer.origins.checking import new_hashes
 from peer.origins.draft import Draft, digest_bytes, matches_digest
 from peer.trackers import Trackers
 from tracker_raft.config import MIB
+from tracker_raft.origins.reading_client import OriginClient
 
 
 def completed(trackers: Trackers, name: str, listed: Manifest) -> Manifest | None:
     """Return the draft ``listed`` with the piece hashes that the trackers know. None means that
     some are unknown, or that the origin had other files when they were read."""
     draft, draft_id, seen = Draft.of(listed), content_id(listed.encode()), 0
-    while (update := trackers.origin(name, seen)).origin.draft == draft_id:
+    while (update := OriginClient(trackers).origin(name, seen)).origin.draft == draft_id:
         if not update.parts:
             return None if any(draft.unknown()) else draft.final()
         for part, hashes in update.parts:

@@ -65,7 +65,8 @@ from peer.trackers import Trackers
 from peer.transfer.download import time_limits
 from peer.transfer.download.downloader import TICK_S, Cancelled, Download
 from tracker_raft.errors import LocalError, NotFound, P2PError
-from tracker_raft.origins.client import OriginState, PartClaim
+from tracker_raft.origins.client import OriginState
+from tracker_raft.origins.reading_client import OriginClient, PartClaim
 from tracker_raft.protocol.fields import ContentId
 from tracker_raft.protocol.meta import NO_META
 from tracker_raft.support.system import real_time as time
@@ -139,6 +140,7 @@ class BoundFetch:
         replaces: bool = False,
     ) -> None:
         self._name, self._trackers, self._peer, self._allowed = name, trackers, peer, allowed
+        self._origin_calls = OriginClient(trackers)
         self._start, self._final, self._given = start, final, given
         self._cancel, self._copy_of = cancel or Cancel(), copy_of
         self._until_s = math.inf if until_s is None else until_s
@@ -223,7 +225,7 @@ class BoundFetch:
     def _has_ended(self, state: OriginState) -> bool:
         """Return whether the trackers are known to have dropped the draft of ``state``."""
         with suppress(P2PError):
-            return self._trackers.origin(self._name).origin.draft != state.draft
+            return self._origin_calls.origin(self._name).origin.draft != state.draft
         return False
 
     # -- a destination that other fetches have written --------------------------------------------
@@ -251,7 +253,7 @@ class BoundFetch:
         if _is_free(copy) or self._stopped():
             return None
         until_s = time.monotonic() + (JOIN_S if is_new else 0)
-        while (state := self._trackers.origin(self._name).origin).known < state.pieces:
+        while (state := self._origin_calls.origin(self._name).origin).known < state.pieces:
             if time.monotonic() >= until_s or self._stopped():
                 if self._replaces or not _has_size(copy, state.size):
                     return None
@@ -332,16 +334,16 @@ class BoundFetch:
         """
         if self._given is not None:
             return self._given.state, self._given.encoded
-        encoded, state = b"", self._trackers.origin(self._name).origin
+        encoded, state = b"", self._origin_calls.origin(self._name).origin
         left_s = min(self._timeout_s, self._until_s - time.monotonic())
         with cancelled_after(left_s if left_s < math.inf else None, self._cancel) as stop:
             while not state.draft:
-                claim = self._trackers.claim_part(self._name, self._peer)
+                claim = self._origin_calls.claim_part(self._name, self._peer)
                 if claim is None:
                     self._wait(stop, DESCRIBED_POLL_S)
                 else:
                     encoded = self._describe(state, claim, stop, is_last=is_last)
-                state = self._trackers.origin(self._name).origin
+                state = self._origin_calls.origin(self._name).origin
         return state, encoded if encoded and content_id(encoded) == state.draft else b""
 
     def _describe(
@@ -380,11 +382,11 @@ class BoundFetch:
         except P2PError as error:
             reason = "" if stop.is_set() else reason_of(error)
             with suppress(P2PError), interrupted_by(None):
-                self._trackers.release_part(self._name, self._peer, claim, reason=reason)
+                self._origin_calls.release_part(self._name, self._peer, claim, reason=reason)
             raise
         encoded, pieces = manifest.encode(), manifest.pieces
         part_pieces = part_pieces_for(manifest.size, pieces.count, manifest.piece_bytes)
-        self._trackers.describe_origin(
+        self._origin_calls.describe_origin(
             self._name,
             self._peer,
             claim.fence,

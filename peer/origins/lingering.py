@@ -23,6 +23,7 @@ from peer.tasks import Loop, Scope
 from peer.trackers import Trackers
 from peer.transfer.announce.service import SharingService
 from tracker_raft.errors import NotFound, P2PError
+from tracker_raft.origins.reading_client import OriginClient
 
 LINGER_S: Final = 120.0
 """The time for which a draft is still served after its name was published, for peers that fetch
@@ -152,7 +153,7 @@ class Lingering:
 
     def _still_bound(self, name: str) -> bool:
         try:
-            self._trackers.origin(name)
+            OriginClient(self._trackers).origin(name)
         except NotFound:
             return False
         except P2PError:

@@ -26,7 +26,8 @@ from peer.support.throttle import Throttle
 from peer.tasks import Cancel, interrupted_by
 from peer.trackers import Trackers
 from tracker_raft.errors import P2PError
-from tracker_raft.origins.client import OriginState, PartClaim
+from tracker_raft.origins.client import OriginState
+from tracker_raft.origins.reading_client import OriginClient, PartClaim
 from tracker_raft.support.system import real_time as time
 
 REPORT_S: Final = 0.25
@@ -138,7 +139,8 @@ class PartReader:
         learn: Callable[[int, bytes], object],
         holder: ClaimHolder,
     ) -> None:
-        self._trackers, self._peer, self._state = trackers, peer, state
+        self._peer, self._state = peer, state
+        self._origin_calls = OriginClient(trackers)
         self._draft, self._stream, self._download = draft, stream, download
         self._learn, self._holder = learn, holder
         self.bytes_read = 0
@@ -193,7 +195,7 @@ class PartReader:
             return
         if self._claim.done < count or (claim.done == count and not self._state.in_order):
             with interrupted_by(None):
-                self._trackers.release_part(self._state.name, self._peer, self._claim)
+                self._origin_calls.release_part(self._state.name, self._peer, self._claim)
 
     def _take(self, span: Span, end: int, *, is_reported: bool) -> None:
         store, draft = self._download.store, self._draft
@@ -234,7 +236,7 @@ class PartReader:
             return
         begun_s = time.monotonic()
         with interrupted_by(None):  # a reader that stops still reports what it has read
-            claim = self._trackers.report_part(
+            claim = self._origin_calls.report_part(
                 self._state.name, self._peer, self._claim, self._unreported
             )
         if self._unreported:

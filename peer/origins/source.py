@@ -11,6 +11,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
+from peer.fetching.interfaces import Origin
 from peer.origins.known import KnownOrigins
 from peer.progress import Fetched, with_seeding
 from peer.transfer.download.arriving import Demand
@@ -31,6 +32,7 @@ if TYPE_CHECKING:
     from peer.trackers import Trackers
     from peer.transfer.announce.service import SharingService
     from peer.transfer.download.interfaces import FindPeers, PieceSource
+    from tracker_raft.origins.client import OriginState
     from tracker_raft.protocol.records import FileRecord
 
 ASK_S: Final = 2.0
@@ -53,18 +55,24 @@ class OriginSource:
         self._lingering: Lingering | None = None
 
     def is_bound(self, request: FetchRequest) -> bool:
-        if not request.offline:
-            with suppress(P2PError):
-                return bool(self._trackers.origin(request.name, deadline_s=ASK_S))
-        return False
+        return not request.offline and self._state_of(request.name, ASK_S) is not None
+
+    def origin_of(self, name: str) -> Origin | None:
+        state = self._state_of(name, None)
+        return None if state is None else Origin(state.url, state.draft, state.sha256)
+
+    def _state_of(self, name: str, deadline_s: float | None) -> OriginState | None:
+        with LATE_IMPORT:
+            from tracker_raft.origins.reading_client import OriginClient
+        with suppress(P2PError):
+            return OriginClient(self._trackers).origin(name, deadline_s=deadline_s).origin
+        return None
 
     def resolve(
         self, fetcher: Fetcher, request: FetchRequest, *, only_by_agent: bool = False
     ) -> Resolved | None:
-        state = None
-        if not request.offline and "@" not in request.name:
-            with suppress(P2PError):
-                state = self._trackers.origin(request.name, deadline_s=ASK_S).origin
+        may_be_bound = not request.offline and "@" not in request.name
+        state = self._state_of(request.name, ASK_S) if may_be_bound else None
         if state is None or not state.url:
             return None
         with LATE_IMPORT:
@@ -115,7 +123,7 @@ class OriginSource:
     def publish(
         self, name: str, read: Read, scanned: Scanned, on_withdrawn: Callable[[str], object] | None
     ) -> None:
-        """Serve and publish what was read, as :meth:`peer.node.Peer.publish_read` does."""
+        """Serve and publish what was read."""
         with LATE_IMPORT:
             from peer.origins.lingering import Lingering
             from peer.origins.publishing import publish_read

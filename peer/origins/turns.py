@@ -15,6 +15,7 @@ from typing import Final
 from peer.origins.claims import ClaimHolder
 from peer.trackers import Trackers
 from tracker_raft.errors import OutcomeUnknown, Refused, Unavailable
+from tracker_raft.origins.reading_client import OriginClient
 from tracker_raft.support.system.cancel import interrupted_by
 
 POLL_S: Final = 1.0
@@ -30,7 +31,7 @@ def turn(
     key, has_waited = hashlib.sha256(work).digest()[:20], False
     with ExitStack() as ends:
         try:
-            name = trackers.bind_hash(key, 1)
+            name = OriginClient(trackers).bind_hash(key, 1)
             while not _take(trackers, peer, name, ends):
                 has_waited = True
                 if not wait(random.uniform(0, POLL_S)):
@@ -42,10 +43,12 @@ def turn(
 
 @interrupted_by(None)  # no claim is granted unseen
 def _take(trackers: Trackers, peer: str, name: str, ends: ExitStack) -> bool:
-    update = trackers.origin(name)
+    update = OriginClient(trackers).origin(name)
     if (state := update.origin).known:  # a peer has misused the binding
         return True
-    claim = trackers.claim_part(name, peer, draft=state.draft) if update.is_free else None
+    claim = (
+        OriginClient(trackers).claim_part(name, peer, draft=state.draft) if update.is_free else None
+    )
     if claim is not None:
         holder = ClaimHolder(trackers, peer, state, lambda _: None)
         ends.callback(holder.release, claim)

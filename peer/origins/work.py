@@ -52,7 +52,8 @@ from tracker_raft.errors import (
     P2PError,
     Unavailable,
 )
-from tracker_raft.origins.client import OriginState, OriginUpdate, PartClaim
+from tracker_raft.origins.client import OriginState
+from tracker_raft.origins.reading_client import OriginClient, OriginUpdate, PartClaim
 from tracker_raft.protocol.operation import Level
 
 AHEAD_MAX: Final = 15
@@ -117,6 +118,7 @@ class OriginWork:
         """The number of bytes that this peer has read at the origin, without broken requests."""
         self.has_lost_address = False
         self._trackers, self._peer, self._state = trackers, peer, state
+        self._origin_calls = OriginClient(trackers)
         self._open_origin, self._final, self.encoded = open_origin, final, encoded
         self._given = given
         self._lock, self._listing = threading.Lock(), threading.Lock()
@@ -331,13 +333,13 @@ class OriginWork:
                 state = self._ask().origin
                 if state.draft != draft or (only_complete and state.known < state.pieces):
                     return
-                if claim := self._trackers.claim_part(name, self._peer, draft=draft, lost=1):
+                if claim := self._origin_calls.claim_part(name, self._peer, draft=draft, lost=1):
                     self._give_back(claim, why)
                     return
                 time.sleep(POLL_S)
 
     def _ask(self) -> OriginUpdate:
-        return self._trackers.origin(self._state.name, self._seen, level=Level.SESSION)
+        return self._origin_calls.origin(self._state.name, self._seen, level=Level.SESSION)
 
     def _learn_parts(self, draft: Draft, update: OriginUpdate) -> None:
         for part, hashes in update.parts:
@@ -479,13 +481,13 @@ class OriginWork:
         name, draft = self._state.name, self._state.draft
         while self._lost:
             lost = self._lost.pop(0)
-            claim = self._trackers.claim_part(name, self._peer, draft=draft, lost=lost)
+            claim = self._origin_calls.claim_part(name, self._peer, draft=draft, lost=lost)
             if claim is not None:
                 return claim, True
             if not self._waited_s or lost in self._refused:
                 self._missing[lost] = self._scope.now_s()  # not yet: ask again after a while
             self._refused.add(lost)
-        claim = self._trackers.claim_part(name, self._peer, draft=draft)
+        claim = self._origin_calls.claim_part(name, self._peer, draft=draft)
         if claim is None:
             return None, False
         # Its last reader may have died with the pieces, so they need not be waited for again.
@@ -515,7 +517,7 @@ class OriginWork:
         name, draft = self._state.name, self._state.draft
         with suppress(P2PError):
             while claim and not lost and len(holder.ahead) < AHEAD_MAX:
-                if (more := self._trackers.claim_part(name, self._peer, draft=draft)) is None:
+                if (more := self._origin_calls.claim_part(name, self._peer, draft=draft)) is None:
                     break
                 holder.ahead.append(more)
         return claim, lost
@@ -607,7 +609,7 @@ class OriginWork:
         changed = isinstance(error, OriginChanged)
         self.has_lost_address |= isinstance(error, AddressLost)
         with suppress(P2PError), interrupted_by(None):
-            self._trackers.release_part(
+            self._origin_calls.release_part(
                 self._state.name, self._peer, claim, reason=reason_of(error), changed=changed
             )
 

@@ -6,5 +6,4 @@
 * :mod:`.file_buffer` allocates memory that the kernel fills from files at full speed.
 * :mod:`.boundary` keeps an unexpected exception within one connection or one step.
 * :mod:`.collector` closes what the garbage collector finds.
-* :mod:`.lifetime` closes a dropped peer, and builds an inherited one again in a forked child.
 """

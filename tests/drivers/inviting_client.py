@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from fake_client import FakeClient
 from waiting import LIMIT_S
 
-from tracker_raft.client.calls.invitations import Invitation
+from tracker_raft.client.invitations import Invitation
 from tracker_raft.config import Address
 from tracker_raft.errors import LocalError
 from tracker_raft.protocol.swarm import token_for

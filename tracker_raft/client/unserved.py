@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Final
 
-from tracker_raft.client.tracker_client import TrackerClient
+from tracker_raft.client.calls.names import NameCalls
 from tracker_raft.protocol.operation import Level
 
 CONTENTS_MAX: Final = 2_000
@@ -15,7 +15,7 @@ AT_ONCE: Final = 8
 
 
 def unserved(
-    client: TrackerClient,
+    client: NameCalls,
     contents: Iterable[bytes],
     *,
     besides: str = "",
@@ -29,7 +29,7 @@ def unserved(
 
 
 def without_seeder(
-    client: TrackerClient,
+    client: NameCalls,
     contents: Iterable[bytes],
     *,
     besides: str = "",

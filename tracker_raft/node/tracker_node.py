@@ -371,7 +371,8 @@ class TrackerNode:
         trackers, as any client does, and closes with this one."""
         # Imported here: the command needs no client, and each module delays its failover.
         with LATE_IMPORT:
-            from tracker_raft.client.tracker_client import TrackerClient, selecting
+            from tracker_raft.client.base import selecting
+            from tracker_raft.client.tracker_client import TrackerClient
         config = self._started()
         if self._is_closed:
             raise LocalError(f"tracker {self.id} is closed, and so is its client")

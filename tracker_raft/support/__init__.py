@@ -14,11 +14,10 @@ These modules keep the public API strict:
   result.
 * :mod:`.values` parses sizes, rates and durations as people type them.
   :mod:`.address` parses addresses, :mod:`.labels` parses labels, and :mod:`.checks` checks text.
-* :mod:`.exports` imports a public name at its first use, and :mod:`.late_members` a method.
-* :mod:`.member_groups` sorts the members of a class by task, for ``help()`` and the reference.
+* :mod:`.exports` imports a public name at its first use.
 * :mod:`.as_json` turns results into JSON.
-* :mod:`.awaiting` lets asyncio await the blocking calls, and :mod:`.async_wrappers` builds the
-  asynchronous classes from the blocking ones.
+* :mod:`.awaiting` lets asyncio await the blocking calls, and :mod:`.async_wrappers` has the
+  base of the asynchronous classes.
 
 The others are small helpers:
 

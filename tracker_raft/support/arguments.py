@@ -341,7 +341,7 @@ class _Forms(dict[str, _Form]):
     def __missing__(self, name: str) -> _Form:
         owner = inspect.unwrap(self._owner)
         if name not in owner.__annotations__ and self._forwards_to is not None:
-            owner = inspect.unwrap(vars(self._forwards_to)["__init__"])
+            owner = inspect.unwrap(inspect.getattr_static(self._forwards_to, "__init__"))
             if name not in owner.__annotations__:
                 raise BadArgument(f"{self._owner.__name__}() has no argument {name!r}")
         if (annotation := owner.__annotations__.get(name)) is None:
@@ -398,39 +398,11 @@ def checked[Function: Callable[..., Any]](
     return cast(Function, call)
 
 
-def checked_with_hint(hint: str) -> Callable[[Function], Function]:
-    """Return a decorator like :func:`checked`, for a method that users mistake for another. It adds
-    the sentence ``hint`` to the error about a wrong, missing or unknown argument."""
-
-    def decorate(function: Function) -> Function:
-        inner = checked(function)
-
-        @functools.wraps(function)
-        def call(*arguments: Any, **named: Any) -> Any:
-            try:
-                return inner(*arguments, **named)
-            except BadArgument as error:
-                raise BadArgument(f"{error}. {hint}") from None
-            except TypeError as error:
-                try:
-                    inspect.signature(function).bind(*arguments, **named)
-                except TypeError:
-                    raise TypeError(f"{error}. {hint}") from None
-                raise  # the arguments were right
-
-        return cast(Function, call)
-
-    return decorate
-
-
 def checked_methods[Class: type](cls: Class) -> Class:
-    """Apply :func:`checked` to the constructor and to the public methods, also inherited ones."""
-    members = {name: one for base in reversed(cls.__mro__) for name, one in vars(base).items()}
-    for name, member in members.items():
-        # isinstance() would load a late member, which checks its arguments itself.
-        function = member.__func__ if type(member) is classmethod else member
-        is_public = name == "__init__" or not name.startswith("_")
-        if is_public and type(function) is FunctionType and not _is_checked(function):
+    """Apply :func:`checked` to the constructor and the public methods that ``cls`` defines."""
+    for name, member in [*vars(cls).items()]:
+        function = member.__func__ if isinstance(member, classmethod) else member
+        if (name == "__init__" or not name.startswith("_")) and isinstance(function, FunctionType):
             wrapper = checked(function)
             setattr(cls, name, wrapper if function is member else classmethod(wrapper))
     return cls

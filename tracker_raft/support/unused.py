@@ -21,7 +21,6 @@ _WRAPPERS = (
     __name__,
     "tracker_raft.support.arguments",
     "tracker_raft.support.async_wrappers",
-    "peer.support.lifetime",
 )
 
 

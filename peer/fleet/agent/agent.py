@@ -12,12 +12,13 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Final, NoReturn, Self
 
-from peer.fetching.fetcher import Fetcher
+from peer.assembly import PeerParts
+from peer.fetching_peer import FetchingPeer, parts_of
 from peer.fleet.agent.core import AgentCore
 from peer.fleet.agent.drafts import UnfinishedReads
 from peer.fleet.agent.dropped import DroppedVersions
 from peer.fleet.agent.heartbeat import Cloned
-from peer.fleet.agent.interfaces import AgentPeer, Origins
+from peer.fleet.agent.interfaces import Origins
 from peer.fleet.agent.labels_file import LabelsFile
 from peer.fleet.agent.ownership import forget_peer_id
 from peer.fleet.agent.paths import ASK_S, PlacedPaths
@@ -37,8 +38,8 @@ from peer.fleet.store.reserve_watch import watch_reserve
 from peer.fleet.store.store import ContentStore
 from peer.fleet.store.upkeep import Upkeep
 from peer.tasks.path_watch import PathWatch
-from peer.trackers import Trackers
 from peer.transfer.upload.borrowers import RETURN_S
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.errors import LocalError
 from tracker_raft.fleet.protocol.agents import ZONE_LABEL
 from tracker_raft.support.system.bell import Bell
@@ -50,7 +51,7 @@ WATCH_S: Final = 1.0
 _log = logging.getLogger(__name__)
 
 
-def _share_zone(peer: AgentPeer, labels: Mapping[str, str]) -> dict[str, str]:
+def _share_zone(peer: PeerParts, labels: Mapping[str, str]) -> dict[str, str]:
     """Let the zone of ``peer`` and the label ``zone`` default to each other. Return all labels."""
     peer.default_zone(labels.get(ZONE_LABEL, ""))
     return with_zone(labels, peer.zone)
@@ -73,9 +74,8 @@ class Agent:
     def __init__(
         self,
         store: ContentStore,
-        peer: AgentPeer,
-        fetcher: Fetcher,
-        trackers: Trackers,
+        peer: FetchingPeer,
+        trackers: TrackerClient,
         socket: Path,
         *,
         labels: Mapping[str, str] | None = None,
@@ -86,32 +86,34 @@ class Agent:
         labels_file: Path | None = None,
         switch_limit_s: Callable[[str], float] = lambda reference: math.inf,
     ) -> None:
+        parts = parts_of(peer)
+        fetcher, host = parts.fetcher, parts.host
         file = None if labels_file is None else LabelsFile(labels_file, labels or {}, on_event)
         with ExitStack() as ends:
-            self._store, self._all_tasks = store, peer.scope
-            self.watchdog = Watchdog(store.directory, socket, trackers.identity, peer.scope)
+            self._store, self._all_tasks = store, parts.scope
+            self.watchdog = Watchdog(store.directory, socket, trackers.identity, parts.scope)
             tie_to_founding(store.directory, trackers)
-            peer.own_store(store)
+            host.own = store  # the peer then ignores the setting ``offline``
             with suppress(OSError):  # a new store has no files, and nobody writes a read-only one
                 StoreLayout(store.directory, store.disk).protect_files()
             self.paths = PlacedPaths(
                 store,
-                peer.host.cluster,
+                host.cluster,
                 paths,
                 readers or Readers(),
                 ask=lambda name: peer.resolve(name, fresh=True, deadline_s=ASK_S),
             )
             ends.enter_context(advertised(store.directory, socket))
-            peer.listen()
-            self.scope = ends.enter_context(peer.scope.child())
-            labels = _share_zone(peer, file.labels if file else labels or {})
+            parts.service.start()
+            self.scope = ends.enter_context(parts.scope.child())
+            labels = _share_zone(parts, file.labels if file else labels or {})
             self.workers = Workers(self.paths, store.directory / LOCKS, commands, switch_limit_s)
             self.unfinished = UnfinishedReads(store)
             self.core = AgentCore(
                 self.scope,
                 store,
                 trackers,
-                PeerTransfers(peer, fetcher, store, self.unfinished, self.paths.current),
+                PeerTransfers(fetcher, store, self.unfinished, self.paths.current),
                 self.paths,
                 peer_id=peer.id,
                 labels=labels,
@@ -126,7 +128,7 @@ class Agent:
                 signers.follow(self.scope)
                 relabel = signers.relabel
             if file is not None:
-                file.follow(self.scope, lambda found: relabel(_share_zone(peer, found)))
+                file.follow(self.scope, lambda found: relabel(_share_zone(parts, found)))
             ends.callback(Upkeep(store, self.scope).close)
             # The store measures the disk before the content is withdrawn, and an open file frees
             # nothing.
@@ -134,7 +136,7 @@ class Agent:
             watch_reserve(store, self.scope, on_event)
             store.loans.is_downloaded = fetcher.sources.service.is_downloaded
             heartbeat = self.core.heartbeat
-            peer.host.silence = follow_silences(self.scope, socket, peer.host.cluster, heartbeat)
+            host.silence = follow_silences(self.scope, socket, host.cluster, heartbeat)
             if (lease := fetcher.sources.service.start().lease) is not None:
                 heartbeat.on_renewed = lease.renewed
             dropped = DroppedVersions(store, trackers, RETURN_S, lambda: heartbeat.drops)

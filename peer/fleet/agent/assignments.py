@@ -22,6 +22,7 @@ from peer.tasks import Scope
 from peer.trackers import Trackers, is_outage
 from tracker_raft.client.transport.outages import reporting_outages
 from tracker_raft.errors import NotFound, P2PError, Unavailable
+from tracker_raft.fleet.client.agent_client import AgentClient
 from tracker_raft.fleet.client.results import Assignment, Assignments, Turn
 from tracker_raft.fleet.protocol.copies import ready_mark
 from tracker_raft.fleet.protocol.turns import SwitchState
@@ -118,6 +119,7 @@ class AssignmentWatch:
     ) -> None:
         self._runs_none, self._superseded = runs_none, superseded
         self._peer, self._trackers, self._transfers = peer, trackers, transfers
+        self._agent_calls = AgentClient(trackers)
         self._heartbeat, self._on_assigned, self._on_revision = heartbeat, on_assigned, on_revision
         self._seen: str | None = None
         self._verdicts: dict[tuple[str, bool], _Verdict] = {}
@@ -136,7 +138,7 @@ class AssignmentWatch:
             return None  # the heartbeat wakes this loop once the agent is registered
         try:
             wait_s = REFUSED_POLL_S if self._refuses else poll_s(self._found)
-            found = self._trackers.assignments(self._peer, self._seen, wait_s)
+            found = self._agent_calls.assignments(self._peer, self._seen, wait_s)
         except NotFound:  # the lease has ended
             self._seen = self._found = None
             self._on_revision(0)

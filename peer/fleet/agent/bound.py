@@ -17,7 +17,7 @@ from typing import Final
 
 from peer.content.manifest import Manifest
 from peer.fleet.agent.drafts import UnfinishedReads, adopt_draft, drop_draft
-from peer.fleet.agent.interfaces import OriginPeer
+from peer.fleet.agent.origin_peer import OriginPeer
 from peer.fleet.agent.placed_jobs import OnProgress, PlacedJobs
 from peer.fleet.agent.store_job import StoreJob
 from peer.fleet.agent.wakeups import Wakeups
@@ -29,6 +29,7 @@ from peer.transfer.download.downloader import Cancelled
 from peer.transfer.download.request import Resolved
 from tracker_raft.errors import Forbidden, NotFound, P2PError, Refused
 from tracker_raft.fleet.protocol.agents import AgentReport
+from tracker_raft.origins.reading_client import OriginClient
 from tracker_raft.support.bounded import drop_oldest
 from tracker_raft.support.output.units import size
 
@@ -146,7 +147,9 @@ class BoundNames:
         for name in names:
             kept = self.kept
             try:
-                content = self.content_of(name, self._peer.trackers.origin(name).origin.draft)
+                content = self.content_of(
+                    name, OriginClient(self._peer.trackers).origin(name).origin.draft
+                )
             except Refused:
                 continue
             if content is None and (read := self.join_since(name, kept)) is not None:
@@ -200,7 +203,10 @@ class BoundNames:
         read again. Raises :class:`Forbidden` if it stays without a version."""
         trackers, content = self._peer.trackers, bytes(read.fetched.content)
         stored = self._store.find(content)
-        if stored is None or self.content_of(name, trackers.origin(name).origin.draft) != content:
+        if (
+            stored is None
+            or self.content_of(name, OriginClient(trackers).origin(name).origin.draft) != content
+        ):
             return False
         self._peer.publish_read(name, read, stored)
         try:

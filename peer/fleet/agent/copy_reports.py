@@ -30,6 +30,7 @@ from peer.fleet.store.store import ContentStore
 from peer.tasks import Scope
 from peer.trackers import Trackers
 from tracker_raft.errors import Conflict, LocalError, NotFound, P2PError
+from tracker_raft.fleet.client.agent_client import AgentClient
 from tracker_raft.fleet.protocol.copies import CONTENTS_MAX, ready_mark
 
 LOOK_S: Final = 2.0
@@ -72,7 +73,8 @@ class CopyReports:
         serving: StoreServing,
         wakeups: Wakeups,
     ) -> None:
-        self._peer, self._store, self._trackers = peer, store, trackers
+        self._peer, self._store = peer, store
+        self._agent_calls = AgentClient(trackers)
         self._transfers, self._serving, self._wakeups = transfers, serving, wakeups
         self._offer = _Offer({}, (), frozenset())
         self._counted: frozenset[bytes] = frozenset()
@@ -163,7 +165,7 @@ class CopyReports:
         """Send one report if one is due. Return whether the counted copies have changed, because
         more changes may be waiting than fit into one report."""
         if self._revision is None:
-            known = self._trackers.held_copies(self._peer, deadline_s=CALL_S)
+            known = self._agent_calls.held_copies(self._peer, deadline_s=CALL_S)
             self._revision, self._counted, self._said = known.revision, known.contents, None
         offer, held, said = self._offer, self._held(now_s), self._said
         if measures := now_s >= self._measure_at_s:
@@ -190,7 +192,7 @@ class CopyReports:
         if said is not None and is_same and not self._is_news(said[0], room, now_s, is_idle):
             return False
         revision, self._revision = self._revision, None  # unknown, if this fails
-        self._revision, refused = self._trackers.report_copies(
+        self._revision, refused = self._agent_calls.report_copies(
             self._peer, revision, added, lost, room, ready, checked=checked, deadline_s=CALL_S
         )
         self._said, self._checked, self._sent_s = (room, ready), frozenset(checked), now_s

@@ -32,7 +32,7 @@ from peer.fleet.store.local.journal import Journal
 from peer.fleet.store.store import ContentStore
 from peer.fleet.store.watch import StoreWatch
 from peer.tasks import Scope
-from peer.trackers import Trackers
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.errors import LocalError, P2PError
 
 _log = logging.getLogger(__name__)
@@ -54,7 +54,7 @@ class AgentCore:
         self,
         scope: Scope,
         store: ContentStore,
-        trackers: Trackers,
+        trackers: TrackerClient,
         transfers: Transfers,
         paths: PlacedPaths,
         *,

@@ -18,6 +18,7 @@ from tracker_raft.errors import (
     LocalError,
     NotFound,
 )
+from tracker_raft.fleet.client.agent_client import AgentClient
 from tracker_raft.fleet.client.staying import Staying, staying_on, worths_on
 from tracker_raft.protocol.reasons import Worth, in_order
 
@@ -51,6 +52,7 @@ class TrackerGuard:
 
     def __init__(self, directory: Path, trackers: Trackers, disk: Disk = DISK) -> None:
         self._directory, self._trackers, self._disk = directory, trackers, disk
+        self._agent_calls = AgentClient(trackers)
         if not (holders := holders_of(directory, disk)):
             raise LocalError(f"{directory / HOLDER_NAME} names no agent")
         self._peer = holders[0]
@@ -71,7 +73,7 @@ class TrackerGuard:
 
     def needed(self, *, with_surplus: bool = False) -> Collection[bytes]:
         with suppress(NotFound):
-            return self._trackers.held_copies(
+            return self._agent_calls.held_copies(
                 self._peer,
                 room_for=self._room_for,
                 last_resort=self._asks_for_surplus(with_surplus),
@@ -89,7 +91,7 @@ class TrackerGuard:
         only_duplicates: bool = False,
         with_surplus: bool = False,
     ) -> Collection[bytes]:
-        return self._counted_twice().intersection(contents) or self._trackers.release_copies(
+        return self._counted_twice().intersection(contents) or self._agent_calls.release_copies(
             self._peer,
             contents,
             room_for=self._room_for,
@@ -107,6 +109,6 @@ class TrackerGuard:
         if not (former := holders_of(self._directory, self._disk)[1:]):
             return frozenset()
         try:
-            return self._trackers.held_copies(former[0], deadline_s=CALL_S).contents
+            return self._agent_calls.held_copies(former[0], deadline_s=CALL_S).contents
         except NotFound:
             return frozenset()

@@ -25,6 +25,7 @@ from tracker_raft.errors import (
     P2PError,
     Refused,
 )
+from tracker_raft.fleet.client.agent_client import AgentClient
 from tracker_raft.fleet.client.results import AgentLease
 from tracker_raft.fleet.protocol.agents import REPORTS_MAX, AgentReport
 from tracker_raft.fleet.protocol.copies import FAILURES_MAX
@@ -91,7 +92,8 @@ class Heartbeat:
         """The callback for a heartbeat that the trackers could not serve. It gets its duration."""
         self._progress_s = 0.0
         self._overruling: Sequence[AgentReport] = ()
-        self._scope, self._peer, self._trackers = scope, peer, trackers
+        self._scope, self._peer = scope, peer
+        self._agent_calls = AgentClient(trackers)
         self._labels, self._limit_bytes = dict(labels), limit_bytes
         self._host, self._run = host or host_name(), run or new_run()
         self._lock = threading.Lock()
@@ -266,7 +268,7 @@ class Heartbeat:
         # If the outcome stays unknown, the next list is sent whatever it has.
         self._listed = dict.fromkeys(self._listed | wanted, "")
         with suppress(NotFound):
-            self._trackers.report_failures(
+            self._agent_calls.report_failures(
                 self._peer, wanted, codes=codes_of(rest), deadline_s=CALL_S
             )
             self._listed = wanted
@@ -278,7 +280,7 @@ class Heartbeat:
         self, lease_s: float, reports: Sequence[AgentReport], run: int, deadline_s: float
     ) -> None:
         asked_s = self._scope.now_s()
-        lease = self._trackers.report_agent(
+        lease = self._agent_calls.report_agent(
             self._peer,
             host=self._host,
             labels=self._labels,

@@ -1,12 +1,7 @@
-"""Defines what an agent needs of the parts around it.
-
-The agent does not import :class:`peer.node.Peer`, which is built from the same lower layers. It
-names the few calls that it makes, so that the simulation and the tests can supply them too.
-"""
+"""What an agent needs of the parts around it, so that the simulation can supply them too."""
 
 from __future__ import annotations
 
-import os
 from collections.abc import Callable, Collection
 from pathlib import Path
 from typing import TYPE_CHECKING, Protocol
@@ -19,49 +14,6 @@ from tracker_raft.protocol.records import FileRecord
 
 if TYPE_CHECKING:
     from peer.fleet.agent.fetches import ContentFetch
-    from peer.fleet.fetching.host import Host
-    from peer.fleet.store.store import ContentStore
-    from peer.origins.fetching import Read
-    from peer.tasks import Cancel, Scope
-    from peer.trackers import Trackers
-    from peer.transfer.download.downloader import Download
-    from peer.transfer.download.request import Resolved
-    from tracker_raft.config import Address
-
-
-class AgentPeer(Protocol):
-    """The peer of an agent. :class:`peer.node.Peer` implements and documents these members."""
-
-    id: str
-    zone: str
-    scope: Scope
-    host: Host
-
-    def own_store(self, store: ContentStore) -> None: ...
-    def default_zone(self, zone: str) -> None: ...
-    def listen(self) -> Address: ...
-    def resolve(self, name_or_id: str, *, fresh: bool, deadline_s: float) -> Resolved: ...
-    def withdraw(self, content: bytes) -> None: ...
-    def verify(self, record: FileRecord, asked: str) -> None: ...
-    def verify_earlier(self, record: FileRecord, asked: str) -> None: ...
-
-
-class OriginPeer(Protocol):
-    """A peer that reads bound names at their origins. :class:`peer.node.Peer` implements and
-    documents these members."""
-
-    trackers: Trackers
-
-    def read_origin(
-        self,
-        name: str,
-        place: Callable[[bytes], os.PathLike[str]],
-        *,
-        cancel: Cancel,
-        on_start: Callable[[Download], None],
-        on_manifest: Callable[[Manifest], object],
-    ) -> Read | None: ...
-    def publish_read(self, name: str, read: Read, scanned: Scanned) -> None: ...
 
 
 class Transfers(Protocol):

@@ -10,6 +10,7 @@ from peer.fleet.agent.heartbeat import CALL_S
 from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.errors import NotFound, P2PError
 from tracker_raft.origins.protocol.hashed_files import MIRROR_NAMESPACE
+from tracker_raft.origins.reading_client import OriginClient
 
 LOOK_S: Final = 600.0
 RETRY_S: Final = 10.0
@@ -33,7 +34,7 @@ def sharing_problem(trackers: TrackerClient) -> str:
         if one.name == MIRROR_NAMESPACE:
             return "" if one.closed else OPEN
     try:  # a closed namespace looks like none, but it refuses a binding
-        trackers.bind_hash(hashlib.sha256(b"\0").digest(), 1, deadline_s=CALL_S)
+        OriginClient(trackers).bind_hash(hashlib.sha256(b"\0").digest(), 1, deadline_s=CALL_S)
     except NotFound:
         return LEFT_OUT
     return OPEN

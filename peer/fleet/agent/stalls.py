@@ -22,6 +22,7 @@ from peer.tasks import Scope
 from peer.trackers import Trackers
 from tracker_raft.client.transport.outages import reporting_outages
 from tracker_raft.errors import P2PError
+from tracker_raft.fleet.client.agent_client import AgentClient
 from tracker_raft.fleet.protocol.agents import AgentReport, FetchState
 from tracker_raft.fleet.protocol.copies import ready_mark
 from tracker_raft.fleet.protocol.failure_codes import FailureCode
@@ -60,7 +61,8 @@ class Stalls:
         work: Wakeup,
     ) -> None:
         self._work = work
-        self._scope, self._peer, self._store, self._trackers = scope, peer, store, trackers
+        self._scope, self._peer, self._store = scope, peer, store
+        self._agent_calls = AgentClient(trackers)
         self._transfers, self._heartbeat, self._copies = transfers, heartbeat, copies
         self._calls_s: dict[object, float] = {}
         """When each unfinished call to the disk was first seen. The next two fields hold the same
@@ -106,7 +108,7 @@ class Stalls:
     def _awaited(self) -> Collection[bytes]:
         """Return the ids by which reports name the assignments that are not ready yet."""
         try:
-            found = self._trackers.assignments(self._peer, None, CALL_S)
+            found = self._agent_calls.assignments(self._peer, None, CALL_S)
         except P2PError:  # the other loops say so
             return self._awaited_s
         ready = self._copies.ready()

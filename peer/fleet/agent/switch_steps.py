@@ -43,13 +43,14 @@ from peer.fleet.agent.switching import (
 from peer.fleet.store.local.journal import Entry, Journal, Phase
 from peer.tasks import Cancel, Scope
 from peer.tasks.scope import Closing
-from peer.trackers import Trackers
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.errors import (
     LocalError,
     NotFound,
     P2PError,
     Refused,
 )
+from tracker_raft.fleet.client.agent_client import AgentClient
 from tracker_raft.fleet.client.results import Turn
 from tracker_raft.fleet.protocol.agents import MESSAGE_BYTES_MAX
 from tracker_raft.fleet.protocol.presence import Presence
@@ -77,7 +78,7 @@ class SwitchSteps:
         self,
         scope: Scope,
         peer: str,
-        trackers: Trackers,
+        trackers: TrackerClient,
         heartbeat: Heartbeat,
         paths: PlacedPaths,
         journal: Journal,
@@ -90,6 +91,7 @@ class SwitchSteps:
         """The version of each reference that the trackers called stale when this host last asked
         for a turn."""
         self._scope, self._peer, self._trackers = scope, peer, trackers
+        self._agent_calls = AgentClient(trackers)
         self._heartbeat, self._paths, self._journal = heartbeat, paths, journal
         self._commands, self._on_event = commands, on_event
         self.running = RunningVersions(paths, journal, commands)
@@ -394,7 +396,7 @@ class SwitchSteps:
         running = self.running.of(reference, about if isinstance(about, FileRecord) else None)
         running = running.with_workers(seen := self._sight(reference))
         try:
-            return self._trackers.report_turn(
+            return self._agent_calls.report_turn(
                 self._peer,
                 self._heartbeat.run,
                 reference,
@@ -433,7 +435,7 @@ class SwitchSteps:
         is_explained = bool(seen.report.presence) and name.turn.proved is not None
         is_loaded = name.entry is not None and self._is_server(name.reference, seen)
         try:
-            self._trackers.report_running(
+            self._agent_calls.report_running(
                 self._peer,
                 self._heartbeat.run,
                 name.reference,

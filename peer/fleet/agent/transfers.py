@@ -18,7 +18,6 @@ from peer.files.local_copy import OTHERS_POLL_S
 from peer.files.scan import Scanned
 from peer.fleet.agent.drafts import UnfinishedReads
 from peer.fleet.agent.fetches import ContentFetch
-from peer.fleet.agent.interfaces import AgentPeer
 from peer.fleet.agent.plan import is_staged
 from peer.fleet.agent.previous import previous_version
 from peer.fleet.agent.starved import StarvedFetches
@@ -41,14 +40,13 @@ class PeerTransfers:
 
     def __init__(
         self,
-        peer: AgentPeer,
         fetcher: Fetcher,
         store: ContentStore,
         unfinished: UnfinishedReads | None = None,
         linked: Callable[[str], bytes | None] = lambda reference: None,
     ) -> None:
         self._linked = linked
-        self._peer, self._fetcher, self._store = peer, fetcher, store
+        self._fetcher, self._store = fetcher, store
         self._unfinished = unfinished or UnfinishedReads(store)
         self._starved = StarvedFetches(store)
 
@@ -118,7 +116,7 @@ class PeerTransfers:
         self._fetcher.sources.service.serve(scanned, on_withdrawn, later=later)
 
     def withdraw(self, content: bytes) -> None:
-        self._peer.withdraw(content)
+        self._fetcher.sources.service.withdraw(content)
 
     def unlisted(self) -> Collection[bytes]:
         return self._fetcher.sources.service.unlisted()
@@ -126,11 +124,11 @@ class PeerTransfers:
     @watched  # it writes to the state directory
     def verify(self, record: FileRecord, reference: str, *, earlier: bool = False) -> None:
         if earlier:
-            self._peer.verify_earlier(record, reference)
+            self._fetcher.resolver.check_earlier(record, reference)
         elif is_staged(record) and reference == record.versioned:
             self._fetcher.resolver.check_staged(record)
         else:
-            self._peer.verify(record, reference)
+            self._fetcher.resolver.verify(record, reference, ())
             self._spare_newer(record, reference)
 
     def _spare_newer(self, record: FileRecord, reference: str) -> None:

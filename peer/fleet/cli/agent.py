@@ -26,6 +26,7 @@ from peer.fleet.store.reserve import Reserve, reserve_of
 from peer.gateways.cli.hub import mirror_meant, mirror_options
 from peer.gateways.cli.options import oci_meant, oci_options, s3_meant, s3_options
 from peer.gateways.s3.options import BUCKET, environment
+from peer.node import Peer
 from tracker_raft.cli.common import given_path
 from tracker_raft.cli.selection import cluster_meant, settings_given, trackers_option
 from tracker_raft.cli.value_types import SIZE, Duration, Parsed
@@ -339,10 +340,6 @@ def _run(
     from peer.fleet.agent.signers import with_signers
     from peer.fleet.store.store import ContentStore
     from peer.gateways.host import HostAgent
-    from tracker_raft.client.other_calls import load_all
-    from tracker_raft.client.tracker_client import TrackerClient
-
-    load_all(TrackerClient)  # by the first rollout, the files may be those of another release
 
     meant = cluster_meant(trackers)  # before anything is created
     mirror, gateway = mirror_meant(hf, hf_names), s3_meant(s3, s3_names)
@@ -371,7 +368,9 @@ def _run(
         stopped_by_signals(),
         owned(contents.directory) as peer_id,
         listening(meant.agent) as (place, listener),
-        make_peer(trackers, **settings, peer_id=peer_id, no_agent=True, watch_s=WATCH_S) as peer,
+        make_peer(
+            Peer, trackers, **settings, peer_id=peer_id, no_agent=True, watch_s=WATCH_S
+        ) as peer,
         HostAgent(
             contents,
             peer,

@@ -16,6 +16,7 @@ from peer.transfer.announce.other_seeders import PEERS_ASKED
 from tracker_raft.cli.common import APP, error_text
 from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.errors import NotFound, P2PError
+from tracker_raft.fleet.client.agent_client import AgentClient
 from tracker_raft.settings import Settings
 from tracker_raft.support.output.units import first_few
 from tracker_raft.support.system.this_machine import host_name
@@ -47,7 +48,7 @@ def _of_store(store: Path, leaving: set[str], cluster: Callable[[], Settings]) -
             counted = frozenset[bytes]()
             for holder in holders[:1]:
                 with suppress(NotFound):
-                    counted = client.held_copies(holder, deadline_s=CALL_S).needed
+                    counted = AgentClient(client).held_copies(holder, deadline_s=CALL_S).needed
             for content in sorted(contents, key=lambda one: one not in counted):
                 if time.monotonic() >= until_s:
                     problem = f"the check of {len(contents)} versions took over {CHECK_S:g} s"

@@ -13,7 +13,9 @@ from peer.cli.options import (
     signed_by_option,
     timeout_option,
 )
-from peer.node import Peer
+from peer.fetching.calls import request_for
+from peer.fetching_peer import FetchingPeer, parts_of
+from peer.fleet.fetching.locating import locate
 from tracker_raft.cli.common import emit_json, json_option
 from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.support.output.printing import echo
@@ -58,18 +60,12 @@ def path(
     with (
         stopped_by_signals(),
         naming_timeout(),
-        Peer(settings=cluster_meant(trackers)) as peer,
+        FetchingPeer(settings=cluster_meant(trackers)) as peer,
         ProgressDisplay(name_or_id, as_json, longest_wait_s(timeout_s, deadline_s)) as show,
     ):
-        found, resolved = peer.locate(
-            name_or_id,
-            signed_by=signed_by,
-            fresh=fresh,
-            offline=offline,
-            stall_timeout_s=timeout_s,
-            deadline_s=deadline_s,
-            progress=None if as_json else show,
-        )
+        fetcher = parts_of(peer).fetcher
+        request = request_for(fetcher.sources, name_or_id, signed_by, fresh, offline, deadline_s)
+        found, resolved = locate(fetcher, request, timeout_s, None if as_json else show)
     if as_json:
         held_back = {} if resolved.tag_version is None else {"tag_version": resolved.tag_version}
         emit_json({"path": found, "content": found.name, **held_back})

@@ -20,7 +20,9 @@ from peer.cli.publishing import meta_option, print_dry_run, selection_options
 from peer.files.selection import Selection
 from peer.fleet.pushing import NotRolledOut, Push, Pushed, PushRequest
 from peer.fleet.pushing.decisions import described
+from peer.fleet.pushing.pushing_peer import PushingPeer
 from peer.fleet.pushing.request import COPIES, COPIES_MAX, default_name, path_of
+from peer.node import Peer
 from tracker_raft.cli.common import emit_json, given_path, json_option
 from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.cli.value_types import VersionNumber, time_option
@@ -214,8 +216,8 @@ def push(
     outputs.fail_at_the_end()  # a full log must not keep a broken release from being undone
     with (
         stopped_by_signals(),
-        make_peer(trackers, **settings) as peer,
-        closing(Push(peer, request, agent, timeout_s)) as job,
+        make_peer(Peer, trackers, **settings) as peer,
+        closing(Push(PushingPeer(peer, peer.client), request, agent, timeout_s)) as job,
     ):
         try:
             with announcing_dropped(peer.client, name), ExitStack() as ends:

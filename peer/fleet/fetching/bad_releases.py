@@ -10,6 +10,7 @@ from peer.trackers import Trackers
 from peer.transfer.download.request import FetchRequest
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.errors import P2PError
+from tracker_raft.fleet.client.calls.releases import read_releases
 from tracker_raft.fleet.client.history import latest_releases, warning_about
 from tracker_raft.fleet.protocol.releases import ReleaseState
 from tracker_raft.protocol.operation import Level
@@ -31,7 +32,7 @@ def warn_of_bad_release(trackers: Trackers, request: FetchRequest, fetched: Fetc
     if request.offline or fetched.binding_age_s is not None or request.stopped():
         return
     try:
-        histories = trackers.releases(record.name, level=Level.LOCAL, deadline_s=ASK_S)
+        histories = read_releases(trackers, {"name": record.name}, Level.LOCAL, ASK_S)
     except P2PError as error:
         _log.debug("cannot read the releases of %s: %s", record.name, error)
         return
@@ -41,6 +42,6 @@ def warn_of_bad_release(trackers: Trackers, request: FetchRequest, fetched: Fetc
 
 def has_halted(trackers: Trackers, reference: str, record: FileRecord, deadline: Deadline) -> bool:
     """Whether ``reference`` is placed, and a switch to ``record`` has halted there."""
-    histories = trackers.releases(record.name, deadline_s=deadline.rest())
+    histories = read_releases(trackers, {"name": record.name}, Level.LINEARIZABLE, deadline.rest())
     release = latest_releases(histories, record.version).get(reference)
     return release is not None and release.state is ReleaseState.HALTED

@@ -14,6 +14,7 @@ from typing import Final
 
 from peer.trackers import Trackers
 from tracker_raft.errors import NotFound, P2PError
+from tracker_raft.fleet.client.calls.placements import read_agents, read_rollout
 from tracker_raft.fleet.client.results import AgentRecord, Rollout
 from tracker_raft.fleet.protocol.agents import AgentState
 
@@ -25,10 +26,10 @@ def has_lapsed(trackers: Trackers, reference: str, peer: str, deadline_s: float)
     """Return whether the link that the agent ``peer`` has left for ``reference`` has lapsed.
     ``deadline_s`` applies to each question. This raises nothing."""
     try:
-        rollout = trackers.rollout(reference, deadline_s=deadline_s)
+        rollout = read_rollout(trackers, reference, deadline_s)
         if not rollout.at_once:
             return True
-        return _is_proven(rollout) and not _may_return(trackers.agents(deadline_s=deadline_s), peer)
+        return _is_proven(rollout) and not _may_return(read_agents(trackers, deadline_s), peer)
     except NotFound:
         return True
     except P2PError:

@@ -13,11 +13,14 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from peer.fleet.agent_socket.location import find_socket
-from peer.fleet.fetching.bad_releases import warn_of_bad_release
+from peer.fleet.fetching.bad_releases import has_halted, warn_of_bad_release
 from peer.tasks.foreign import cancelled_after
 from peer.transfer.download.downloader import TICK_S
+from peer.transfer.download.request import FetchRequest
 from peer.transfer.download.time_limits import for_agent
+from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.errors import NotFound, P2PError
+from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 if TYPE_CHECKING:
@@ -162,7 +165,10 @@ class AgentAndStore:
                 return _open_stored(store, request.content, path)
         return None
 
-    def warn_of_bad_release(self, request: ResolvedRequest, fetched: Fetched) -> None:
+    def has_halted(self, reference: str, record: FileRecord, deadline: Deadline) -> bool:
+        return has_halted(self._trackers, reference, record, deadline)
+
+    def warn_of_bad_release(self, request: FetchRequest, fetched: Fetched) -> None:
         warn_of_bad_release(self._trackers, request, fetched)
 
 

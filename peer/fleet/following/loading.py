@@ -80,7 +80,7 @@ class Loader:
         self._fetcher, self._options, self._load = peer.fetcher, options, load
         self._handover, self._stop, self._program = handover, stop, program.label
         self._shelf = Shelf(peer.fetcher, peer.host, options, program)
-        self._lasting = Lasting(peer, peer.client, options, self._shelf)
+        self._lasting = Lasting(peer, peer.fetcher.sources.trackers, options, self._shelf)
         self._trouble = Trouble(LOG, options.name)
         self._proofs = Proofs(peer, options, self._lasting.outage)
         self._loaded = handover.family.inherited

@@ -24,7 +24,8 @@ TAKE_TURNS: Final = (
 class Proofs:
     def __init__(self, peer: FollowingPeer, options: FollowOptions, outage: Outage) -> None:
         self.last = Proof()
-        self._client, self._host, self._options = peer.client, peer.fetcher.sources.host, options
+        sources = peer.fetcher.sources
+        self._client, self._host, self._options = sources.trackers, sources.host, options
         self._outage, self._apart = outage, Trouble(LOG, options.name)
         self._answered_s = time.monotonic()
 

@@ -27,7 +27,7 @@ Each step is idempotent, so an interrupted push is repeated from its start.
 * :mod:`base_copies`: its number of copies
 * :mod:`turn`: its place in the queue of its name
 * :mod:`served`: whether a peer still serves the version that has those files
-* :mod:`interfaces`: what a push needs of its peer
+* :mod:`pushing_peer`: what a push needs of its peer
 """
 
 from peer.fleet.pushing.request import NotPushed, NotRolledOut, Pushed, PushRequest

@@ -23,8 +23,8 @@ from peer.files.scan import Scanned, share_name
 from peer.fleet.pushing.base_copies import BaseCopies
 from peer.fleet.pushing.decisions import POLL_S
 from peer.fleet.pushing.edits import Edits, files_of, matching
-from peer.fleet.pushing.interfaces import PushingPeer
 from peer.fleet.pushing.merging import NOTHING, FirstTry, Merge, Named
+from peer.fleet.pushing.pushing_peer import PushingPeer
 from peer.fleet.pushing.request import PushRequest
 from peer.fleet.pushing.staged import Terms, Transaction, place_in_order
 from peer.fleet.pushing.surroundings import Surroundings

@@ -21,7 +21,7 @@ from peer.fleet.pushing.decisions import (
     too_small,
 )
 from peer.fleet.pushing.edits import files_of
-from peer.fleet.pushing.interfaces import PushingPeer
+from peer.fleet.pushing.pushing_peer import PushingPeer
 from peer.fleet.pushing.request import NotPushed, PushRequest
 from peer.fleet.pushing.restarts import expected
 from peer.transfer.announce.sources import emptying, served_manifest

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from peer.fleet.pushing.edits import Edits, files_of
-from peer.fleet.pushing.interfaces import PushingPeer
+from peer.fleet.pushing.pushing_peer import PushingPeer
 from peer.trackers import is_outage
 from peer.transfer.download.downloader import Cancelled
 from tracker_raft.errors import P2PError

@@ -40,7 +40,6 @@ from peer.fleet.pushing.decisions import (
     poll_s,
     too_few,
 )
-from peer.fleet.pushing.interfaces import PushingPeer
 from peer.fleet.pushing.keeping import (
     misfit,
     set_after_push,
@@ -48,6 +47,7 @@ from peer.fleet.pushing.keeping import (
 )
 from peer.fleet.pushing.later_versions import LaterVersions
 from peer.fleet.pushing.left_base import BYTES_MIN, LeftBase
+from peer.fleet.pushing.pushing_peer import PushingPeer
 from peer.fleet.pushing.repair import FailedJob, FailedTrial, Repair
 from peer.fleet.pushing.request import NOTHING, NotPushed, NotRolledOut, Pushed, PushRequest
 from peer.fleet.pushing.restarts import Remedy, Shortage, expected, is_worth_waiting, takers

@@ -18,7 +18,7 @@ from tracker_raft.errors import (
     Unavailable,
 )
 from tracker_raft.fleet.client.calls.copies import VersionCopies
-from tracker_raft.fleet.client.calls.staging import Staged
+from tracker_raft.fleet.client.staging_client import Staged, StagingClient
 from tracker_raft.fleet.protocol.staging import CheckPush, unexpected
 from tracker_raft.protocol.batches import NewFile
 from tracker_raft.protocol.records import FileRecord
@@ -69,6 +69,7 @@ class Transaction:
         self._terms = terms = terms or Terms()
         self._expects, self._expected = request.expected
         self._client, self._request, self.what = client, request, request.name
+        self._staging = StagingClient(client)
         self._wish: dict[str, Any] = {
             "tags": request.tags,
             "copies": request.copies or terms.copies,
@@ -83,7 +84,7 @@ class Transaction:
         self.is_created = False
 
     def check(self) -> None:
-        began = self._client.check_push(self._request.name, **self._wish)
+        began = self._staging.check_push(self._request.name, **self._wish)
         self._began = self._terms.began or began
 
     def begin(self, file: NewFile, apart: str, now_s: float) -> VersionCopies:
@@ -150,7 +151,7 @@ class Transaction:
         self._end_lease(before)
 
     def _stage(self, now_s: float, *, anew: bool = False) -> None:
-        self._staged = self._client.stage(self._request.name, **self._wish, anew=anew)
+        self._staged = self._staging.stage(self._request.name, **self._wish, anew=anew)
         self._renew_at_s, self._is_void = now_s + renewal_s(self._staged.lease_s), False
 
     def poll(self, now_s: float) -> VersionCopies:
@@ -162,7 +163,7 @@ class Transaction:
             self._stage(now_s)
         with suppress(NotFound):
             if now_s >= self._renew_at_s:
-                self._client.renew_stage(self._staged, deadline_s=ASK_S)
+                self._staging.renew_stage(self._staged, deadline_s=ASK_S)
                 self._renew_at_s = now_s + renewal_s(self._staged.lease_s)
             return self._client.copies(self._staged.file.versioned, deadline_s=ASK_S)
         self._stage(now_s)
@@ -171,7 +172,7 @@ class Transaction:
     def commit(self) -> tuple[FileRecord, dict[str, int], str] | None:
         assert self._staged is not None
         try:
-            done = self._client.commit_stage(
+            done = self._staging.commit_stage(
                 self._staged,
                 expects=self._expects,
                 expected=self._expected,
@@ -207,7 +208,7 @@ class Transaction:
 
     def finish(self) -> None:
         if self._staged is not None:
-            self._client.finish_stage(self._staged)
+            self._staging.finish_stage(self._staged)
 
     def abort(self) -> None:
         self._end_lease(self._staged)
@@ -216,6 +217,6 @@ class Transaction:
         if staged is None:
             return
         try:
-            self._client.abort_stage(staged, deadline_s=ABORT_S)
+            self._staging.abort_stage(staged, deadline_s=ABORT_S)
         except P2PError as error:
             _log.info("%s stays staged until its lease ends: %s", self.what, error)

@@ -10,8 +10,8 @@ from typing import Final
 from peer.content.manifest import Manifest
 from peer.fleet.pushing import bare_name, suspects
 from peer.fleet.pushing.edits import Edits, Files, files_of
-from peer.fleet.pushing.interfaces import PushingPeer
 from peer.fleet.pushing.past_moves import changes_of, has_passed, was_tagged
+from peer.fleet.pushing.pushing_peer import PushingPeer
 from peer.fleet.pushing.request import PushRequest
 from tracker_raft.errors import NotFound, P2PError
 from tracker_raft.fleet.protocol.jobs import Lineage, ReadLineage

@@ -29,7 +29,7 @@ class Connection:
         self._peer = peer = Peer(**options)
         self._close = weakref.finalize(self, peer.close)
         signers = frozenset(signers_of(options["signed_by"]))
-        self._scans = scans_of((frozenset(peer.trackers.configured), signers))
+        self._scans = scans_of((frozenset(peer.client.configured), signers))
         self._names: dict[tuple[float, float | None, bool], Names] = {}
         self.users: weakref.WeakValueDictionary[int, object] = weakref.WeakValueDictionary()
 

@@ -11,11 +11,11 @@ from typing import TYPE_CHECKING, Any, BinaryIO
 
 from fsspec.spec import AbstractBufferedFile
 
+from peer.fetching_peer import parts_of
 from peer.gateways.fsspec.errors import as_os_errors
 from peer.gateways.fsspec.names import VersionEntry
 from peer.gateways.fsspec.scans import version_gone
 from peer.gateways.holds import is_dropped
-from peer.node import opener_of
 from peer.transfer.download.downloader import NoSource
 from tracker_raft.errors import P2PError
 
@@ -99,7 +99,7 @@ class P2PFile(AbstractBufferedFile):  # type: ignore[misc]  # fsspec has no type
         try:
             yield
         except NoSource:
-            if not is_dropped(self.fs.names.peer.trackers, self._place.content):
+            if not is_dropped(self.fs.names.peer.client, self._place.content):
                 raise
             self.fs.names.forget(self.path, self._place.content)
             raise version_gone() from None
@@ -112,8 +112,10 @@ class P2PFile(AbstractBufferedFile):  # type: ignore[misc]  # fsspec has no type
     def _opened(self, *, on_demand: bool) -> BinaryIO:
         if self._file is None:
             names, place = self.fs.names, self._place
-            self._file = opener_of(names.peer).open_content(
-                place.content, place.path, names.stall_timeout_s, on_demand=on_demand
+            self._file = (
+                parts_of(names.peer)
+                .opener()
+                .open_content(place.content, place.path, names.stall_timeout_s, on_demand=on_demand)
             )
             _open.add(self._file)
         return self._file

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
@@ -14,13 +14,16 @@ from typing import Any, Final, NamedTuple
 from msgspec import Struct
 
 from peer.content.tree import FileTree, is_one_file
+from peer.fetching.calls import request_for
+from peer.fetching.fetcher import Fetcher
+from peer.fetching_peer import parts_of
 from peer.fleet.loads import LOADS
 from peer.fleet.own_changes import is_outdated, last_push, moment
 from peer.gateways.fsspec.scans import Scans
 from peer.gateways.holds import is_freed
 from peer.gateways.polls import Ask
 from peer.gateways.references import meanings
-from peer.node import Peer, opener_of
+from peer.node import Peer
 from peer.origins.source import first_bound
 from peer.transfer.download.request import Resolved
 from tracker_raft.errors import BadRequest, NotFound, P2PError
@@ -108,7 +111,9 @@ class Names:
         self, found: Resolved, asked: int, inside: str, ask: Ask
     ) -> VersionEntry | None:
         if self.scans is not None:
-            if switch := LOADS.get(found.asked) or self.peer.host.switching_to(found.asked):
+            if switch := LOADS.get(found.asked) or parts_of(self.peer).host.switching_to(
+                found.asked
+            ):
                 found = replace(found, content=switch.content, record=switch)
             numbered = partial(self._numbered, found.asked)
             is_gone = partial(self._is_gone, found, asked)
@@ -133,7 +138,9 @@ class Names:
         for each look-up."""
         if found.is_local or self._present.get(content, -1) >= asked:
             return False
-        if self.peer.host.store_with(content) is None and is_freed(self.peer.trackers, content):
+        if parts_of(self.peer).host.store_with(content) is None and is_freed(
+            self.peer.client, content
+        ):
             return True
         if len(self._present) >= LOOKUPS_MAX:
             self._present.clear()
@@ -257,7 +264,7 @@ class Names:
         prefix, found = f"{path}/" if path else "", dict[str, Info]()
         if "@" in prefix:  # no name begins so
             return []
-        for record in self.peer.host.as_linked(self.peer.client.files(prefix)):
+        for record in parts_of(self.peer).host.as_linked(self.peer.client.files(prefix)):
             name = prefix + record.name.removeprefix(prefix).partition("/")[0]
             if name == record.name:
                 found[name] = self._top(record).info(name)
@@ -277,7 +284,7 @@ class Names:
         if (last := self._last) is None or last[0] != content:
             last = self._last = (
                 content,
-                opener_of(self.peer).index(content, self.stall_timeout_s).tree,
+                parts_of(self.peer).opener().index(content, self.stall_timeout_s).tree,
             )
         return last[1]
 
@@ -308,14 +315,23 @@ class Names:
     def _resolve(self, names: list[str]) -> Resolved | None:
         """A program sees its own push also where its host still runs an earlier version."""
         try:
-            found = self.peer.resolve_first(names)
+            found = _first_of(parts_of(self.peer).fetcher, names)
             running = found.record.version if found.record and not found.is_local else math.inf
             if running < last_push(found.asked).version <= (found.tag_version or 0):
                 return self.peer.resolve(found.asked, fresh=True)
         except NotFound:
-            return first_bound(self.peer.fetcher, names)
+            return first_bound(parts_of(self.peer).fetcher, names)
         return found
 
 
 def _prefix(name: str) -> Info:
     return {"name": name, "size": 0, "type": "directory"}
+
+
+def _first_of(fetcher: Fetcher, names: Sequence[str]) -> Resolved:
+    """Resolve the first of ``names`` that exists. Invalid names count as missing."""
+    request = request_for(fetcher.sources, "".join(names[:1]))
+    with fetcher.work.interruptible_call():
+        if not names or parse_content_hex(names[0]) is not None:
+            return fetcher.resolver.resolve(request)
+        return fetcher.resolver.first(request, names)

@@ -46,6 +46,7 @@ from peer.reading.index import listing_of
 from peer.tasks import Scope, result_of
 from peer.transfer.download.request import Resolved
 from tracker_raft.errors import BadRequest, Forbidden, NotFound, P2PError, Unavailable, Unsupported
+from tracker_raft.origins.reading_client import OriginClient
 from tracker_raft.protocol.fields import parse_content_hex
 from tracker_raft.support.http.connection import HttpConnection
 from tracker_raft.support.http.messages import EVENTS, JSON, Request, Response, said
@@ -74,7 +75,7 @@ class Interface:
         self._peer = peer
         self._store = store
         self._fetches = fetches
-        self._trackers = peer.trackers
+        self._trackers = peer.client
         self._bound = bound
         self._reader, self._bound_files = reader, BoundFiles(bound, reader, scope.cancel)
         self.responder = Responder(scope)
@@ -205,7 +206,7 @@ class Interface:
         empty until a peer has listed them, and None if ``name`` has no origin."""
         if "@" not in name:
             with suppress(NotFound, BadRequest, Unsupported):
-                return self._trackers.origin(name).origin.draft
+                return OriginClient(self._trackers).origin(name).origin.draft
         return None
 
     def _look_up(self, name: str, request: Request) -> Resolved:

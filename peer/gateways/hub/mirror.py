@@ -62,7 +62,7 @@ class Mirror:
             ends.callback(hub.close)
             ends.callback(scope.close)  # all parts at once: they wait for each other
             self.placed = placed_repositories(hub, peer)
-            scope.every("hub-namespaces", partial(follow_namespaces, peer.trackers, answers))
+            scope.every("hub-namespaces", partial(follow_namespaces, peer.client, answers))
             names = OwnNames(peer, files, answers)
             store_whole = partial(_store_whole, store, fetches)
             api = HubApi(

@@ -13,6 +13,7 @@ from typing import Final
 from msgspec import Struct
 
 from peer.content.tree import FileTree
+from peer.fetching_peer import parts_of
 from peer.fleet.store.files import file_keys
 from peer.gateways.hub.digests import OwnFile
 from peer.gateways.hub.listing import COMMIT, HubRefusal, Repo, Revision, Tree
@@ -87,11 +88,11 @@ class OwnNames:
 
     def tags(self, repo: Repo) -> dict[str, str]:
         """Return the commit id of each tag of ``repo``. The trackers' errors are passed on."""
-        versions = self._peer.trackers.versions(name_of(repo), deadline_s=TRACKERS_S)
+        versions = self._peer.client.versions(name_of(repo), deadline_s=TRACKERS_S)
         commits = {one.version: _commit(one.content) for one in versions}
         tags = {tag: commits[to] for one in versions for tag, to in one.tags if to in commits}
         for tag in tags:
-            if (linked := self._peer.host.linked(f"{name_of(repo)}@{tag}")) is not None:
+            if (linked := parts_of(self._peer).host.linked(f"{name_of(repo)}@{tag}")) is not None:
                 tags[tag] = _commit(linked.content)
         return tags
 
@@ -133,7 +134,7 @@ class OwnNames:
                 raise
         if known is not None:
             return Resolved(name, bytes.fromhex(known), None)
-        for record in self._peer.trackers.versions(name, deadline_s=TRACKERS_S):
+        for record in self._peer.client.versions(name, deadline_s=TRACKERS_S):
             if _commit(record.content) == commit:
                 return self._resolve(f"{name}@v{record.version}")
         if (tagged := self._resolve(f"{name}@{commit}")) is not None:  # with a commit of git
@@ -143,8 +144,8 @@ class OwnNames:
     def _resolve(self, reference: str) -> Resolved | None:
         """Resolve ``reference``, or return None if the trackers do not know it. Raise
         :class:`Unavailable` if neither a tracker nor the store can answer."""
-        is_stored = self._peer.host.binding(reference) is not None
-        if not is_stored and self._peer.scope.now_s() < self._offline_until_s:
+        is_stored = parts_of(self._peer).host.binding(reference) is not None
+        if not is_stored and parts_of(self._peer).scope.now_s() < self._offline_until_s:
             raise Unavailable(
                 f"no tracker answers, and {reference} is not in the store; try again when the "
                 f"trackers are back"
@@ -156,7 +157,7 @@ class OwnNames:
         except Refused:
             raise
         except P2PError as error:
-            self._offline_until_s = self._peer.scope.now_s() + OUTAGE_S
+            self._offline_until_s = parts_of(self._peer).scope.now_s() + OUTAGE_S
             raise Unavailable(error.message) from error
         if not found.is_local:
             self._offline_until_s = 0.0

@@ -49,6 +49,7 @@ from tracker_raft.errors import (
 from tracker_raft.origins.client import OriginState
 from tracker_raft.origins.protocol.hashed_files import hashed_name, version_of
 from tracker_raft.origins.protocol.operations import BindStream
+from tracker_raft.origins.reading_client import OriginClient
 from tracker_raft.protocol.operation import Level
 
 LINGER_S: Final = 60.0
@@ -231,8 +232,8 @@ class FileFetch(StoreJob[None]):
             trackers.call(BindStream(*file), deadline_s=TRACKERS_S)
             name = hashed_name(*file)
         else:
-            name = trackers.bind_hash(*file, deadline_s=TRACKERS_S)
-        update = trackers.origin(name, level=Level.SESSION, deadline_s=TRACKERS_S)
+            name = OriginClient(trackers).bind_hash(*file, deadline_s=TRACKERS_S)
+        update = OriginClient(trackers).origin(name, level=Level.SESSION, deadline_s=TRACKERS_S)
         if update.origin.draft != self.draft:
             raise Conflict(f"the origin of {name} is another file")
         self.has_company = update.peers > 0

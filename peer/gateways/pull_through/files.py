@@ -35,8 +35,9 @@ from peer.tasks import Jobs, Scope, Slots, wait_for
 from peer.transfer.download.downloader import Cancelled
 from tracker_raft.config import MIB
 from tracker_raft.errors import NotFound, P2PError, Refused
-from tracker_raft.origins.client import OriginState
+from tracker_raft.origins.client import OriginState, read_origins
 from tracker_raft.origins.protocol.hashed_files import hashed_name
+from tracker_raft.origins.reading_client import OriginClient
 from tracker_raft.protocol.operation import Level
 from tracker_raft.support.output.units import size
 
@@ -157,7 +158,9 @@ class BlobFiles:
             return False
         name = hashed_name(blob.key.bound_as, blob.size)
         try:
-            update = self._trackers.origin(name, level=Level.SESSION, deadline_s=OFFERED_S)
+            update = OriginClient(self._trackers).origin(
+                name, level=Level.SESSION, deadline_s=OFFERED_S
+            )
         except P2PError:
             return False
         return update.peers > 0
@@ -166,7 +169,7 @@ class BlobFiles:
         """Return the sizes with which peers offer a blob whose own ``size`` is 0, for unknown."""
         prefix = hashed_name(blob.key.bound_as, 0).removesuffix("0")
         with suppress(P2PError):
-            bound = islice(self._trackers.origins(prefix, deadline_s=OFFERED_S), SIZES_MAX)
+            bound = islice(read_origins(self._trackers, prefix, None, OFFERED_S), SIZES_MAX)
             return [one.size for one in bound if self.is_offered(replace(blob, size=one.size))]
         return []
 

@@ -12,7 +12,7 @@ from msgspec import Struct, field
 from peer.gateways.pull_through.blob import Blob, is_of_registry
 from peer.support.counters import FetchCounters
 from peer.support.throttle import Throttle
-from peer.trackers import Trackers, native
+from peer.trackers import Trackers
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.transport.outages import reporting_outages
 from tracker_raft.errors import P2PError
@@ -58,7 +58,7 @@ class UseReports:
             self._sent, self._due_s = report, now_s + REPORTED_S / 3
             for tracker in self._trackers.endpoints:
                 with suppress(P2PError):
-                    native(self._trackers)._requester.ask(tracker, report, Deadline(ASK_S))
+                    self._trackers._requester.ask(tracker, report, Deadline(ASK_S))
         return REPORT_S
 
 

@@ -24,7 +24,7 @@ from typing import Final, TypeVar
 
 from peer.content.manifest import FileEntry, Kind, Manifest, content_id
 from peer.fleet.pushing import rollouts
-from peer.fleet.pushing.interfaces import PushingPeer
+from peer.fleet.pushing.pushing_peer import PushingPeer
 from peer.fleet.pushing.request import NotPushed, Pushed, PushRequest
 from peer.fleet.pushing.restarts import takers
 from peer.fleet.pushing.run import Push
@@ -74,6 +74,7 @@ from tracker_raft.fleet.client.calls.copies import VersionCopies
 from tracker_raft.fleet.client.waiting import Waiter
 from tracker_raft.origins.protocol.image_names import names_a_registry
 from tracker_raft.origins.protocol.operations import READERS, check_new_url
+from tracker_raft.origins.reading_client import OriginClient
 from tracker_raft.protocol.batches import NewFile
 from tracker_raft.protocol.meta import ORIGIN_KEY, Meta, origin_note, with_origin
 from tracker_raft.protocol.records import FileRecord
@@ -413,7 +414,7 @@ class UrlPublication:
         """Return whether the name is bound to an origin that has failed, or to other bytes at the
         same URL or repository."""
         with suppress(NotFound, OriginError):
-            bound = self.peer.client.origin(self.request.name).origin
+            bound = OriginClient(self.peer.client).origin(self.request.name).origin
             if bound.reason:
                 return True
             if bound.url == url:

@@ -33,7 +33,7 @@ from peer.transfer.protocol.messages import Invited
 from peer.transfer.swarm.budget import DIALS_BURST, DIALS_PER_S, TokenBucket
 from peer.transfer.swarm.reach import Dials, not_to_be_dialled
 from peer.transfer.upload.seeder import Seeder
-from tracker_raft.client.calls.invitations import Invitation, InvitationStream
+from tracker_raft.client.invitations import Invitation, InvitationStream
 from tracker_raft.errors import P2PError
 from tracker_raft.support.backoff import backoff_s
 

@@ -18,7 +18,8 @@ from itertools import islice
 from typing import Final, NamedTuple
 
 from peer.tasks import Loop, Scope, interrupted_by
-from peer.trackers import Trackers, adapted
+from peer.trackers import Trackers
+from tracker_raft.client.swarm_client import SwarmClient
 from tracker_raft.client.transport.outages import NO_ANSWER, Trouble, reporting_outages
 from tracker_raft.errors import NotFound, P2PError
 from tracker_raft.protocol.swarm import JOINED_MAX
@@ -73,7 +74,7 @@ class PeerLease:
         lease_s: float = LEASE_S,
     ) -> None:
         self._scope = Scope() if scope is None else scope.child()
-        self._trackers = adapted(trackers)
+        self._swarms = SwarmClient(trackers)
         self._peer = peer
         self._place = self._listed_at = _Place(address, zone)
         """The place to announce, and the place that the last join sent to the trackers."""
@@ -156,7 +157,7 @@ class PeerLease:
 
     def _leave(self, content: bytes) -> None:
         with contextlib.suppress(NotFound):
-            self._trackers.leave(self._peer, content, deadline_s=LEAVE_DEADLINE_S)
+            self._swarms.leave(self._peer, content, deadline_s=LEAVE_DEADLINE_S)
         with self._lock:
             self._stale.discard(content)
             if content in self._contents and self._loop is not None:  # it has joined meanwhile
@@ -205,7 +206,7 @@ class PeerLease:
 
     def invite(self, peers: Sequence[str], token: bytes) -> None:
         """Ask peers that cannot be reached to connect to this one and to present ``token``."""
-        self._trackers.invite(peers, self._place.address, token)
+        self._swarms.invite(peers, self._place.address, token)
 
     def close(self) -> None:
         """Leave all swarms, if a tracker answers within a second."""
@@ -216,7 +217,7 @@ class PeerLease:
         if has_begun:
             try:
                 with interrupted_by(None):
-                    self._trackers.leave(self._peer, deadline_s=LEAVE_DEADLINE_S)
+                    self._swarms.leave(self._peer, deadline_s=LEAVE_DEADLINE_S)
             except P2PError as error:
                 _log.info("the trackers were not notified that this peer leaves: %s", error)
 
@@ -246,7 +247,7 @@ class PeerLease:
     ) -> tuple[float, int]:
         """Return the granted time and the number of joined swarms."""
         join = partial(
-            self._trackers.join_many,
+            self._swarms.join_many,
             *(self._peer, place.address, contents),
             complete=complete,
             zone=place.zone,
@@ -261,7 +262,7 @@ class PeerLease:
     def _renew(self, deadline_s: float | None = CALL_DEADLINE_S) -> None:
         asked_s = self._scope.now_s()
         try:
-            granted_s = self._trackers.renew(self._peer, deadline_s=deadline_s)
+            granted_s = self._swarms.renew(self._peer, deadline_s=deadline_s)
         except NotFound:
             with self._lock:
                 self._lose_all()

@@ -15,7 +15,7 @@ from typing import Any, Self
 from peer.content.manifest import Kind, Manifest, content_id, piece_bytes_for
 from peer.files.scan import Scanned, scan
 from peer.files.shared_files import Content, SharedFiles
-from peer.trackers import Trackers, native
+from peer.trackers import Trackers
 from peer.transfer.announce.service import SharingService, Withdrawn
 from peer.transfer.protocol.replies import checked_record
 from tracker_raft.client.calls.conditions import require_conditions
@@ -132,7 +132,7 @@ def check_expect(trackers: Trackers, name: str, expect: int) -> None:
     check_int("expect", expect, 0, VERSION_MAX)
     if "@" in name:
         raise BadRequest(f"with --expect, share the bare name {name.partition('@')[0]!r}")
-    require_conditions(native(trackers))
+    require_conditions(trackers)
 
 
 def version_meant(trackers: Trackers, name: str, content: bytes | None = None) -> FileRecord | None:

@@ -34,6 +34,7 @@ from peer.transfer.announce.tracker_location import TrackerLocation
 from peer.transfer.delta.base import FindBase
 from peer.transfer.protocol.tls import PeerTls
 from peer.transfer.upload.seeder import Seeder
+from tracker_raft.client.swarm_client import SwarmClient
 from tracker_raft.config import Address, is_loopback
 from tracker_raft.errors import LocalError, P2PError
 from tracker_raft.settings import Settings
@@ -291,7 +292,7 @@ class SharingService:
             return None
         with LATE_IMPORT:
             from peer.transfer.announce.invited import InvitationListener
-        open_feed = partial(self._trackers.invitations, self._peer)
+        open_feed = partial(SwarmClient(self._trackers).invitations, self._peer)
         return InvitationListener(seeder, open_feed, self._location.any_local, self._scope)
 
     def for_download(self, *, seed: bool, local: bool) -> RunningService | None:

@@ -35,7 +35,7 @@ class Lister(Protocol):
     """A peer that can read manifests."""
 
     @property
-    def trackers(self) -> Trackers: ...
+    def client(self) -> Trackers: ...
 
     def list_files(self, name_or_id: bytes, *, deadline_s: float) -> Manifest: ...
 
@@ -119,7 +119,7 @@ def why_not_empty(
 def served_manifest(peer: Lister, content: bytes) -> Manifest | None:
     """Return the manifest of a content, if some peer sends it soon."""
     with suppress(P2PError):
-        if peer.trackers.peers(content).total:
+        if peer.client.peers(content).total:
             return peer.list_files(content, deadline_s=MANIFEST_S)
     return None
 

@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import random
 from collections.abc import Iterable
-from functools import partial
 
-from peer.trackers import Trackers, lists_by_zone
+from peer.trackers import Trackers
 from peer.transfer.download.interfaces import SomePeers
 from peer.transfer.protocol.replies import checked_peers
 from tracker_raft.errors import NotFound
@@ -60,19 +59,17 @@ class PeerFinder:
         self._skip = (random_source or random.Random()).randrange(SKIP_MAX)
 
     def __call__(self) -> Iterable[PeerRecord]:
-        ask, zone = self._trackers.peers, self._own.zone if self._own else ""
-        if by_zone := zone and lists_by_zone(self._trackers):
-            ask = partial(ask, zone=zone)
-        found = ask(
-            self._content, limit=self.PEERS_MAX, skip=self._skip, deadline_s=self._deadline_s
+        zone = self._own.zone if self._own else ""
+        found = self._trackers.peers(
+            self._content,
+            limit=self.PEERS_MAX,
+            skip=self._skip,
+            zone=zone,
+            deadline_s=self._deadline_s,
         )
         self._skip += self.PEERS_MAX  # also if all fit: the swarm may grow
         records = checked_peers(found.peers[: self.PEERS_MAX])
-        if records and self._own and zone and not (by_zone and found.zone):
-            named = {self._own.peer: self._own} if self._own.address else {}
-            named |= {record.peer: record for record in records}
-            records = [named[peer] for peer in sorted(named)]
-        elif records and self._own and zone and found.only_peer == self._own.peer:
+        if records and self._own and zone and found.only_peer == self._own.peer:
             records = [self._own, *records]  # the zone's only peer is its first
         if not records or self._tickets is None or self._tickets.of(self._content):
             return SomePeers(records, found.total)

@@ -17,8 +17,8 @@ from contextlib import ExitStack, suppress
 
 from peer.progress import Progress
 from peer.tasks import Cancel
+from peer.trackers import Trackers
 from tracker_raft.client.calls.watch import QUIET_WAIT_S, Watch, changes_from, relax_deadline
-from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.errors import BadRequest, Compacted, NotFound
 from tracker_raft.protocol.changes import Change, Place
@@ -51,7 +51,7 @@ class NameWatch:
 
     def __init__(
         self,
-        client: TrackerClient,
+        client: Trackers,
         name: str,
         deadline_s: float | None = None,
         cancel: Cancel | None = None,

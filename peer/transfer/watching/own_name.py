@@ -10,21 +10,17 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from contextlib import suppress
-from typing import Final, Self
+from typing import Protocol, Self
 
 from peer.files.shared_files import Content
+from peer.trackers import Trackers
 from peer.transfer.announce.publishing import move_tag, publishing
 from peer.transfer.watching.records import Recorder
 from tracker_raft.client.calls.publishing import publish_after, publish_if, with_other_mark
-from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.errors import Busy, Conflict, NotFound, Unavailable
-from tracker_raft.protocol.batches import NextVersions
 from tracker_raft.protocol.fields import check_tag
 from tracker_raft.protocol.meta import LIVE_KEY, meta_text
 from tracker_raft.protocol.records import FileRecord
-
-STAGED_MAX: Final = 32
-"""How many of the last unpublished numbers of a name are checked for a running push."""
 
 
 class NotWatchable(Conflict):
@@ -42,36 +38,20 @@ class NameLost(Conflict):
     if the name has other files."""
 
 
-def require_free(client: TrackerClient, name: str) -> None:
+class Keepers(Protocol):
+    """Knows the names that hosts keep or run. Errors of the trackers pass through."""
+
+    def why_kept(self, name: str) -> str:
+        """Return why a new version of ``name`` would affect hosts, or empty text."""
+
+    def running_push(self, name: str) -> str:
+        """Describe a push that has staged a version of ``name``, or return empty text."""
+
+
+def require_free(keepers: Keepers, name: str) -> None:
     """Raise :class:`Conflict` if ``name`` is pushed or placed."""
-    if why := _why_kept(client, name) or _running_push(client, name):
+    if why := keepers.why_kept(name) or keepers.running_push(name):
         raise NotWatchable(f"{why}; nothing was shared. Watch the files under another name")
-
-
-def _why_kept(client: TrackerClient, name: str) -> str:
-    for placement in client.placements(name):
-        if placement.name.partition("@")[0] == name:
-            return f"{placement.name} is placed on hosts, so each edit could change what they run"
-    versions: tuple[FileRecord, ...] = ()
-    with suppress(NotFound):
-        versions = tuple(client.versions(name))
-    for one in reversed(versions):
-        with suppress(NotFound):
-            if client.copies(one.versioned).wanted:
-                return f"{one.versioned} was pushed, and new versions would make agents drop it"
-    return ""
-
-
-def _running_push(client: TrackerClient, name: str) -> str:
-    """Describe a push that has staged a version of ``name``. Only its number finds that version."""
-    newest = 0
-    with suppress(NotFound):
-        newest = client.lookup(name).version
-    ((following, _),) = client.call(NextVersions((name,))).body["next"]
-    for number in range(max(newest + 1, following - STAGED_MAX), following):
-        with suppress(NotFound):
-            return f"somebody is pushing {client.copies(f'{name}@v{number}').file.versioned}"
-    return ""
 
 
 class OwnName:
@@ -79,14 +59,15 @@ class OwnName:
 
     def __init__(
         self,
-        client: TrackerClient,
+        client: Trackers,
+        keepers: Keepers,
         record: FileRecord,
         recorder: Recorder,
         tag: str | None,
         meta: str,
     ) -> None:
         self.record = record
-        self._client, self._recorder = client, recorder
+        self._client, self._keepers, self._recorder = client, keepers, recorder
         self._tag, self._tagged = tag, record.version
         self._meta = meta
         self._sent: set[bytes] = set()
@@ -95,7 +76,8 @@ class OwnName:
     @classmethod
     def first(
         cls,
-        client: TrackerClient,
+        client: Trackers,
+        keepers: Keepers,
         name: str,
         content: Content,
         recorder: Recorder,
@@ -113,7 +95,7 @@ class OwnName:
         with suppress(NotFound):
             newest = client.lookup(name)
         if recorder.begin(newest) and newest is not None and not replace:
-            require_free(client, name)  # hashing may have taken long
+            require_free(keepers, name)  # hashing may have taken long
             after = newest.version
         operation = publishing(name, content, text, replace=replace or bool(after))
         if newest is not None and (marked := with_other_mark(client, operation, newest)):
@@ -142,7 +124,7 @@ class OwnName:
         recorder.published(record)
         if tag is not None and expect is None:
             move_tag(client, record, tag)
-        return cls(client, record, recorder, tag, text)
+        return cls(client, keepers, record, recorder, tag, text)
 
     def check(self, deadline_s: float | None = None) -> None:
         """Raise :class:`NameLost` unless the newest version is this share's. Errors of the trackers
@@ -166,10 +148,10 @@ class OwnName:
         name = self.record.name
         is_new = content.id != self.record.content
         is_untagged = self._tagged != self.record.version and self._tag is not None
-        if (is_new or is_untagged) and (why := _why_kept(self._client, name)):
+        if (is_new or is_untagged) and (why := self._keepers.why_kept(name)):
             raise NameLost(why)
         if is_new:
-            if why := _running_push(self._client, name):
+            if why := self._keepers.running_push(name):
                 raise Busy(f"{why}, and that goes first")
             self._sent.add(content.id)
             self._recorder.sending(content.manifest)

@@ -13,7 +13,7 @@ import threading
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import closing
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from peer.content.manifest import Kind, Manifest
 from peer.files import protected, scan
@@ -32,7 +32,7 @@ from peer.transfer.watching.hashes import Hashes
 from peer.transfer.watching.in_use import InUse, Logs
 from peer.transfer.watching.known_disks import KnownDisks
 from peer.transfer.watching.left_out import WatchedSelection
-from peer.transfer.watching.own_name import NameLost, NotWatchable, OwnName, require_free
+from peer.transfer.watching.own_name import Keepers, NameLost, NotWatchable, OwnName, require_free
 from peer.transfer.watching.records import Recorder, records_directory
 from peer.transfer.watching.settling import (
     IF_GROWING,
@@ -56,7 +56,7 @@ from tracker_raft.support.output.units import first_few
 from tracker_raft.support.system import real_time as time
 
 if TYPE_CHECKING:
-    from tracker_raft.client.tracker_client import TrackerClient
+    pass
 
 _log = always_heard(logging.getLogger(__name__))
 
@@ -72,13 +72,6 @@ NAME_S: Final = 10.0
 ASK_S: Final = 2.0
 RETRY_S: Final = 1.0, 10.0
 """The first and the longest pause after a failure to publish."""
-
-
-class Owner(Lister, Protocol):
-    """The peer that shares."""
-
-    @property
-    def client(self) -> TrackerClient: ...
 
 
 class Start(NamedTuple):
@@ -111,8 +104,9 @@ class Watcher:
 
     def __init__(
         self,
-        owner: Owner,
+        owner: Lister,
         service: SharingService,
+        keepers: Keepers,
         name: str,
         tag: str | None,
         meta: Mapping[str, Any] | None,
@@ -124,7 +118,8 @@ class Watcher:
                 f"a watched share publishes new versions, and the '@' in {name!r} selects an "
                 f"existing one; nothing was shared. Give a name without '@', and a tag apart"
             )
-        self._owner: Owner | None = owner
+        self._owner: Lister | None = owner
+        self._keepers = keepers
         self._client, self._service = owner.client, service
         self._name, self._tag = check_new_name(name), tag
         self._meta = given_meta(meta, live=self.is_live)
@@ -147,7 +142,7 @@ class Watcher:
         self._top, self._may_empty = absolute(start.path), start.allow_empty
         self._logs = Logs(self._top, start.logs)
         self._in_use = InUse(self._logs, is_live=self.is_live)
-        require_free(self._client, self._name)
+        require_free(self._keepers, self._name)
         checked_meta(self._meta)
         address = self._service.start().address  # fail before hashing, which takes long
         self._events, self._scope = DirectoryWatch(self._woken.set), self._service.child_scope()
@@ -162,7 +157,11 @@ class Watcher:
             self._has_begun, self._newest = True, None
             self._settled: bytes = content.id
             self._own = OwnName.first(
-                *(self._client, self._name, content, self._recorder),
+                self._client,
+                self._keepers,
+                self._name,
+                content,
+                self._recorder,
                 replace=start.replace,
                 tag=self._tag,
                 meta=self._meta,

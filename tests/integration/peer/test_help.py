@@ -15,6 +15,7 @@ import pytest
 from fleet.agent_world import running_agent, socket_directory
 from origins.registries import Registry
 from public_api import FUNCTIONS, METHODS, PACKAGES, parameters
+from tracker_raft.support.member_groups import members_of
 
 import peer
 import tracker_raft
@@ -22,7 +23,7 @@ from peer.api import PeerSettings
 from peer.fleet.agent.switching import Name
 from peer.transfer.protocol.messages import Invited, ShowTicket
 from tracker_raft import Address, BadRequest, Cluster, Reply, TrackerClient, testing
-from tracker_raft.client.calls.invitations import Invitation
+from tracker_raft.client.invitations import Invitation
 from tracker_raft.fleet.switch_settings import NameCommand
 from tracker_raft.identity.authority import Authority
 from tracker_raft.identity.join_line import JoinLine
@@ -31,7 +32,6 @@ from tracker_raft.origins.protocol.operations import BindOrigin
 from tracker_raft.protocol.swarm import Invite
 from tracker_raft.server.owners import User
 from tracker_raft.support.http.messages import Request, Response
-from tracker_raft.support.member_groups import members_of
 
 EVERYDAY = {
     "Peer": "share share_each fetch open path list_files resolve wait_for_copies",

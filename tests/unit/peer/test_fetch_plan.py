@@ -4,8 +4,9 @@ import random
 
 import pytest
 
+from peer.fetching.interfaces import Origin
 from peer.following import fetch_plan
-from peer.following.fetch_plan import Action, Meaning, Origin, State, next_action
+from peer.following.fetch_plan import Action, Meaning, State, next_action
 from tracker_raft import ContentId, FileRecord
 
 ORIGIN = Origin("https://example.org/m", b"draft", b"")

@@ -26,7 +26,8 @@ from pathlib import Path
 from typing import Any, BinaryIO
 
 from tracker_raft.admin.backup.wording import naming_arguments
-from tracker_raft.client.tracker_client import AddressesOrCluster, TrackerClient
+from tracker_raft.client.base import AddressesOrCluster
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.transport.requester import Requester

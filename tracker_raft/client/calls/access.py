@@ -7,15 +7,14 @@ from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from typing import Any
 
+from tracker_raft.client.base import BaseClient
 from tracker_raft.client.calls.arguments import milliseconds
 from tracker_raft.client.calls.pages import check_advance, pages
 from tracker_raft.client.decoding import decode, read_key
 from tracker_raft.client.references import check_prefix
 from tracker_raft.client.results import AuditedChange, KeyState, OpenJoinLine
 from tracker_raft.client.transport.call import Reply
-from tracker_raft.client.transport.requester import Requester
 from tracker_raft.errors import Unsupported
-from tracker_raft.identity.credentials import Credentials
 from tracker_raft.identity.join_line import ADDRESSES_MAX, SECRET_BYTES, JoinLine, token_of
 from tracker_raft.identity.signer_trust import SignerTrust
 from tracker_raft.protocol.access import AddToken, Keys, RemoveToken, Revoke, Tokens
@@ -25,6 +24,7 @@ from tracker_raft.protocol.operation import Operation
 from tracker_raft.protocol.roles import AccessRole
 from tracker_raft.support.arguments import (
     Duration,
+    checked_methods,
 )
 
 KEYS_PAGE = 500
@@ -32,13 +32,9 @@ JOIN_LINE_S = 900.0
 """How long a join token is valid by default."""
 
 
-class AccessCalls:
-    """The methods of :class:`~tracker_raft.TrackerClient` for operators of a cluster with
-    identity."""
-
-    identity: Credentials | None
-    call: Callable[..., Reply]
-    _requester: Requester
+@checked_methods
+class AccessCalls(BaseClient):
+    """The calls for operators of a cluster with identity."""
 
     def join_line(
         self,
@@ -50,7 +46,7 @@ class AccessCalls:
         trust: SignerTrust | str | None = None,
         deadline_s: Duration | None = None,
     ) -> str:
-        """Create a join token, as ``TrackerNode.invite`` does. The client's ``invite`` makes none.
+        """Create a join token, as ``TrackerNode.invite`` does.
 
         With the token, another user, machine or tracker gets an identity of this cluster. The
         command is ``p2p-cluster invite``.

@@ -5,16 +5,15 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any
 
+from tracker_raft.client.base import BaseClient
 from tracker_raft.client.decoding import Seconds, decode_key, read_reply
 from tracker_raft.client.results import AuthorityState
-from tracker_raft.client.transport.call import Reply
-from tracker_raft.client.transport.deadline import Deadline
-from tracker_raft.client.transport.requester import Requester
 from tracker_raft.errors import P2PError, Unavailable, Unsupported
 from tracker_raft.protocol.rollover import RotateAuthorities, RotateMode
 from tracker_raft.protocol.trackers import Status
 from tracker_raft.support.arguments import (
     Duration,
+    checked_methods,
 )
 
 ROTATE_S = 60.0
@@ -27,13 +26,9 @@ late."""
 Progress = Callable[[str], object]
 
 
-class AuthorityCalls:
-    """The methods of :class:`~tracker_raft.TrackerClient` that read and replace the
-    cluster's certificate authorities."""
-
-    call: Callable[..., Reply]
-    _requester: Requester
-    _deadline: Callable[[Duration | None], Deadline]
+@checked_methods
+class AuthorityCalls(BaseClient):
+    """The calls that read and replace the cluster's certificate authorities."""
 
     def authorities(self, *, deadline_s: Duration | None = None) -> AuthorityState:
         """Return the certificate authorities of the cluster, as one tracker knows them. Raises

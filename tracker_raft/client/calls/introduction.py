@@ -16,10 +16,10 @@ from typing import Any
 
 from msgspec import Struct
 
+from tracker_raft.client.base import BaseClient
 from tracker_raft.client.calls.leadership import find_leader
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Deadline
-from tracker_raft.client.transport.requester import Requester
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest, Conflict, Forbidden, P2PError, Unavailable
 from tracker_raft.identity.credentials import der_of
@@ -36,6 +36,7 @@ from tracker_raft.protocol.roles import AccessRole
 from tracker_raft.protocol.trackers import Status
 from tracker_raft.support.arguments import (
     Duration,
+    checked_methods,
 )
 
 INTRODUCTION_S = 60.0
@@ -63,13 +64,9 @@ class _Tracker(Struct, frozen=True):
         return self.said is not None and self.said.get("certificate_ends") is not None
 
 
-class IntroductionCalls:
-    """The methods of :class:`~tracker_raft.TrackerClient` for a cluster that gets an
-    identity."""
-
-    call: Callable[..., Reply]
-    _requester: Requester
-    _deadline: Callable[[Duration | None], Deadline]
+@checked_methods
+class IntroductionCalls(BaseClient):
+    """The calls that give a running cluster an identity."""
 
     def offer_identity(
         self, *, deadline_s: Duration = INTRODUCTION_S, progress: Progress | None = None

@@ -11,6 +11,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any
 
+from tracker_raft.client.base import BaseClient
 from tracker_raft.client.calls.access import all_keys
 from tracker_raft.client.calls.arguments import CHANGE_S as CHANGE_S
 from tracker_raft.client.calls.arguments import address_of
@@ -43,6 +44,7 @@ from tracker_raft.protocol.roles import AccessRole
 from tracker_raft.protocol.trackers import AddNode, RemoveNode, Status
 from tracker_raft.support.arguments import (
     Duration,
+    checked_methods,
 )
 from tracker_raft.support.as_json import AsJson
 from tracker_raft.support.checks import INTEGER_MAX
@@ -86,11 +88,9 @@ class MemberState(AsJson):
     behind: int | None = field(metadata=sent_as(read=_behind))
 
 
-class MemberCalls:
-    """The methods of :class:`~tracker_raft.TrackerClient` for members."""
-
-    _requester: Requester
-    _deadline: Callable[[Duration | None], Deadline]
+@checked_methods
+class MemberCalls(BaseClient):
+    """The calls that read and change the members of the cluster."""
 
     def members(self, *, deadline_s: Duration | None = None) -> list[MemberState]:
         """Return all members in the order of their ids, as the leader reports them. Raises

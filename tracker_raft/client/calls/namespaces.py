@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from functools import partial
 
+from tracker_raft.client.base import BaseClient
 from tracker_raft.client.calls.pages import pages
 from tracker_raft.client.decoding import Seconds, read_key, read_reply
 from tracker_raft.client.results import NamespaceMember, NamespaceState, RequestedRole
@@ -25,19 +26,19 @@ from tracker_raft.protocol.operation import Operation
 from tracker_raft.protocol.role_requests import AnswerRequest, RequestRole, RoleRequests
 from tracker_raft.support.arguments import (
     Duration,
+    checked_methods,
 )
 
 PAGE = 500
 
 
-class NamespaceCalls:
-    """The methods of :class:`~tracker_raft.TrackerClient` for namespaces. The namespace of a
+@checked_methods
+class NamespaceCalls(BaseClient):
+    """The calls for namespaces. The namespace of a
     name is its first segment.
 
     A user is given by name, or by 8 or more digits of a key id.
     """
-
-    call: Callable[..., Reply]
 
     def create_namespace(
         self, namespace: str, *, owner: str = "", deadline_s: Duration | None = None

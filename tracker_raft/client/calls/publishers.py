@@ -2,23 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from functools import partial
 from itertools import islice
-from typing import Any, Final
+from typing import Final
 
-from tracker_raft.client.decoding import read_reply
-from tracker_raft.client.page_results import Page
-from tracker_raft.client.results import NamespaceMember
-from tracker_raft.client.transport.call import Reply
+from tracker_raft.client.calls.namespaces import NamespaceCalls
+from tracker_raft.client.calls.writing import WritingCalls
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.trust import listing
 from tracker_raft.client.trust.decision import signers_of
 from tracker_raft.client.trust.delegation import Pinned, end_of, signer_of
 from tracker_raft.client.trust.known_signers import KnownLists
 from tracker_raft.client.trust.listing import NOT_SIGNED, ListChange
-from tracker_raft.client.trust.signed_writes import SignedWrites
 from tracker_raft.client.trust.verification import clusters_of, genuine
 from tracker_raft.errors import (
     Forbidden,
@@ -26,14 +23,14 @@ from tracker_raft.errors import (
     P2PError,
     Unsupported,
 )
-from tracker_raft.identity.credentials import Credentials
 from tracker_raft.identity.signer_trust import SignerTrust
 from tracker_raft.protocol.namespaces import NamespaceRole, check_namespace, namespace_of
-from tracker_raft.protocol.publishers import PublisherList, ReadPublishers, SignPublishers
+from tracker_raft.protocol.publishers import PublisherList, SignPublishers
 from tracker_raft.protocol.records import FileRecord
 from tracker_raft.protocol.signatures import Signature
 from tracker_raft.support.arguments import (
     Duration,
+    checked_methods,
 )
 from tracker_raft.support.system.user_dirs import user_state
 
@@ -44,30 +41,10 @@ TAGS_CHECKED: Final = 100
 Keys = str | Sequence[str]
 
 
-class PublisherCalls:
-    """The methods of :class:`~tracker_raft.TrackerClient` for lists of publishers. Roles
-    decide what the trackers accept; the list decides what hosts do."""
-
-    call: Callable[..., Reply]
-    list: Callable[..., Page]
-    lookup: Callable[..., FileRecord]
-    versions: Callable[..., tuple[FileRecord, ...]]
-    namespace_members: Callable[..., tuple[NamespaceMember, ...]]
-    identity: Credentials | None
-    _signed: SignedWrites | None
-    _deadline: Callable[[Duration | None], Deadline]
-
-    def publisher_lists(
-        self, namespace: str, *, deadline_s: Duration | None = None
-    ) -> tuple[PublisherList, ...]:
-        """Return a namespace's signed lists of publishers as the trackers have them, the newest
-        last. They are not verified."""
-        operation = ReadPublishers(namespace)
-
-        def read(body: dict[str, Any]) -> tuple[PublisherList, ...]:
-            return tuple(PublisherList.parse(namespace, data) for data in body["lists"])
-
-        return read_reply(operation, self.call(operation, deadline_s=deadline_s), read)
+@checked_methods
+class PublisherCalls(WritingCalls, NamespaceCalls):
+    """The calls for lists of publishers. Roles decide what the trackers accept; the list decides
+    what hosts do."""
 
     def sign_publishers(
         self,

@@ -3,15 +3,14 @@
 from __future__ import annotations
 
 import copy
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any
 
 from tracker_raft.client.calls.conditions import conditionally
+from tracker_raft.client.calls.retention import RetentionCalls
 from tracker_raft.client.decoding import read_reply
 from tracker_raft.client.results import Published
-from tracker_raft.client.transport.call import Reply
-from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.errors import Conflict, P2PError, Unavailable
 from tracker_raft.protocol.batches import NewFile, PublishMany
 from tracker_raft.protocol.fields import content_bytes
@@ -27,21 +26,14 @@ from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.arguments import (
     Duration,
     Size,
+    checked_methods,
     in_bytes,
 )
 
-if TYPE_CHECKING:
-    from tracker_raft.client.tracker_client import TrackerClient
 
-
-class PublishingCalls:
-    """The methods of :class:`~tracker_raft.TrackerClient` that publish."""
-
-    call: Callable[..., Reply]
-    _deadline: Callable[..., Deadline]
-    _write: Callable[..., Reply]
-    lookup: Callable[..., FileRecord]
-    identity: Any
+@checked_methods
+class PublishingCalls(RetentionCalls):
+    """The calls that publish."""
 
     def publish(
         self,
@@ -112,7 +104,7 @@ class PublishingCalls:
             meta=text,
         )
         if expected is not None:
-            return publish_if(cast("TrackerClient", self), operation, expected, None, deadline_s)
+            return publish_if(self, operation, expected, None, deadline_s)
         try:
             published = self._publish(operation, deadline_s)
         except Conflict as error:
@@ -196,7 +188,7 @@ def with_other_mark(
 
 
 def publish_if(
-    client: TrackerClient,
+    client: PublishingCalls,
     plain: Publish,
     expected: int,
     tag: str | None,

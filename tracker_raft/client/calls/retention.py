@@ -1,86 +1,27 @@
-"""Versions, tags and the retention policy."""
+"""Tags and the retention policy."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from dataclasses import replace
-
 from tracker_raft.client.calls.arguments import LevelOrWord, milliseconds
 from tracker_raft.client.calls.conditions import target_of
-from tracker_raft.client.decoding import Files, read_key, read_reply
-from tracker_raft.client.references import Reference, check_same, name_of
+from tracker_raft.client.calls.writing import WritingCalls
+from tracker_raft.client.decoding import read_key, read_reply
+from tracker_raft.client.references import Reference
 from tracker_raft.client.results import RetentionPolicy, Tagged
-from tracker_raft.client.transport.call import Reply
-from tracker_raft.client.transport.deadline import Deadline
-from tracker_raft.config import ClientConfig
 from tracker_raft.errors import BadArgument
 from tracker_raft.protocol.fields import split_reference
-from tracker_raft.protocol.files import Versions
 from tracker_raft.protocol.operation import Level
 from tracker_raft.protocol.records import FileRecord
 from tracker_raft.protocol.retention import Retention, SetRetention, Tag, Untag
 from tracker_raft.support.arguments import (
     Duration,
-    in_seconds,
+    checked_methods,
 )
 
 
-class RetentionCalls:
-    """The methods of :class:`~tracker_raft.TrackerClient` for versions, tags and retention.
-
-    They raise :class:`~tracker_raft.errors.Unsupported` while a tracker of the cluster runs a
-    release before 0.2.0.
-    """
-
-    config: ClientConfig
-    call: Callable[..., Reply]
-    lookup: Callable[..., FileRecord]
-    _deadline: Callable[[Duration | None], Deadline]
-    _write: Callable[..., Reply]
-    _checks_conditions: bool
-
-    def versions(
-        self,
-        name: Reference,
-        *,
-        level: LevelOrWord = Level.LINEARIZABLE,
-        deadline_s: Duration | None = None,
-    ) -> tuple[FileRecord, ...]:
-        """List the versions that the trackers keep of a name.
-
-        Args:
-            name: The name, or any reference or record of it.
-            level: How fresh the answer must be. ``"linearizable"`` includes every acknowledged
-                write, ``"session"`` all that this client has seen, and ``"local"`` whatever one
-                tracker has.
-            deadline_s: The time for the whole call with its retries, such as ``"30s"``. None uses
-                the default of the client.
-
-        Returns:
-            The :class:`FileRecord` of each version, oldest first.
-
-        Raises:
-            NotFound: The name or version does not exist.
-            UnknownOperation: The tracker runs a release before 0.2.0.
-            BadRequest: An argument is invalid.
-            Unavailable: No tracker answered, or the cluster has no leader.
-
-        Example:
-            >>> numbers = [one.version for one in client.versions("models/a")]
-        """
-        found: tuple[FileRecord, ...] = ()
-        deadline = Deadline(
-            self.config.deadline_s if deadline_s is None else in_seconds(deadline_s)
-        )
-        while True:
-            operation = Versions(name_of(name), found[0].version if found else 0)
-            left_s = deadline.rest() if found else deadline_s
-            reply = self.call(operation, level=level, deadline_s=left_s)
-            found = (page := read_key(operation, reply, "files", Files)) + found
-            if not page or not reply.body.get("more"):
-                for one in found:
-                    check_same(name, one)
-                return tuple(replace(one, tags=found[-1].tags) for one in found)
+@checked_methods
+class RetentionCalls(WritingCalls):
+    """The calls for tags and retention."""
 
     def tag(
         self,

@@ -12,7 +12,6 @@ from typing import Any, Literal
 from tracker_raft.client.calls.access import AccessCalls
 from tracker_raft.client.calls.arguments import OMITTED, narrowing
 from tracker_raft.client.calls.namespaces import NamespaceCalls
-from tracker_raft.client.calls.publishers import PublisherCalls
 from tracker_raft.client.decoding import decode, decode_key, read_reply
 from tracker_raft.client.results import KeyState, NamespaceState, Quota, QuotaUse, UserState
 from tracker_raft.errors import NotFound
@@ -23,12 +22,14 @@ from tracker_raft.protocol.roles import AccessRole
 from tracker_raft.support.arguments import (
     Duration,
     Size,
+    checked_methods,
     in_bytes,
 )
 
 
-class UserCalls(AccessCalls, NamespaceCalls, PublisherCalls):
-    """The methods of :class:`~tracker_raft.TrackerClient` for users."""
+@checked_methods
+class UserCalls(AccessCalls, NamespaceCalls):
+    """The calls for users."""
 
     def users(self, *, deadline_s: Duration | None = None) -> tuple[UserState, ...]:
         """Return all users sorted by name, without trackers and revoked keys. ``deadline_s``

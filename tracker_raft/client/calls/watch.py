@@ -42,7 +42,7 @@ from tracker_raft.support.awaiting import AsyncClosing, Polls, polled
 from tracker_raft.support.system.cancel import Cancel, interrupted_by, interrupting
 
 if TYPE_CHECKING:
-    from tracker_raft.client.tracker_client import TrackerClient
+    from tracker_raft.client.base import BaseClient
 
 CHANGES_MAX: Final = 500
 """The most changes that a watch requests in one reply. They have up to 1 KiB each, so together half
@@ -347,7 +347,7 @@ class Subject:
 
 
 def changes_from(
-    client: TrackerClient, prefix: str, place: Place, deadline: Deadline
+    client: BaseClient, prefix: str, place: Place, deadline: Deadline
 ) -> tuple[list[Change], Place]:
     """Read one page of the changes from ``place`` on, without waiting for any. Returns also the
     place of the next page. Raises as a :class:`Watch` does."""

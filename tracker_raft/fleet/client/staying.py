@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from typing import Any, Final, NamedTuple
 
+from tracker_raft.client.base import BaseClient
 from tracker_raft.client.decoding import decode_key, read_reply
-from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.fleet.protocol.copies import CONTENTS_MAX, ReadRanks, ReadReasons
 from tracker_raft.protocol.fields import check_content, split_reference
 from tracker_raft.protocol.reasons import Pressure, Rank, Reason, Worth, in_order, standing
@@ -33,7 +33,7 @@ class Staying(NamedTuple):
     reasons: list[Reason]
 
 
-def staying_on(client: TrackerClient, agent: str, contents: Collection[bytes]) -> Iterator[Staying]:
+def staying_on(client: BaseClient, agent: str, contents: Collection[bytes]) -> Iterator[Staying]:
     """Yield the trackers' reasons for these contents on an agent. Without any contents, yield those
     for its first copies. Raises the errors of a read."""
     asked = sorted(contents)
@@ -52,7 +52,7 @@ def _rows(body: dict[str, Any]) -> list[Staying]:
 
 
 def worths_on(
-    client: TrackerClient, peer: str, contents: Sequence[bytes], room_for: bytes, deadline_s: float
+    client: BaseClient, peer: str, contents: Sequence[bytes], room_for: bytes, deadline_s: float
 ) -> Iterator[tuple[bytes, Worth]]:
     """Yield what the eviction of each content would cost. Raises the errors of a read."""
     for first in range(0, len(contents), CONTENTS_MAX):

@@ -11,6 +11,7 @@ from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.client.unserved import CONTENTS_MAX, unserved
 from tracker_raft.errors import NotFound, P2PError, TooFewHosts
 from tracker_raft.fleet.client.shortfalls import Shortfall, shortfalls
+from tracker_raft.fleet.client.staging_client import StagingClient
 from tracker_raft.fleet.protocol.agents import AgentState
 from tracker_raft.support.output.hints import quoted_command
 from tracker_raft.support.output.units import first_few
@@ -46,7 +47,7 @@ def _missing_hosts(client: TrackerClient, short: Shortfall) -> str:
         if gone := sorted({one.host for one in agents} - live):
             said.append(f"Start the agent on {first_few(gone)} again")
         try:
-            client.check_push(short.name, copies=short.wanted)
+            StagingClient(client).check_push(short.name, copies=short.wanted)
         except TooFewHosts as error:
             if len(live) >= short.wanted:
                 said.append(error.message.replace("; nothing was published", ""))

@@ -27,8 +27,8 @@ from peer.origins.files import Origin, OriginChanged, OriginError, OriginFile
 from peer.tasks import Scope
 from tracker_raft.config import MIB
 from tracker_raft.errors import Forbidden, NotFound
-from tracker_raft.origins.client import PartClaim
 from tracker_raft.origins.protocol.operations import ReadOrigin
+from tracker_raft.origins.reading_client import PartClaim
 from tracker_raft.protocol.fields import ContentId
 
 DATA = random.Random(7).randbytes(5 * MIB + 123)

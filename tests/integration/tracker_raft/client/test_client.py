@@ -69,7 +69,7 @@ def test_every_method_says_what_it_means_and_reads_what_comes_back() -> None:
 
 def test_files_pages_through_all_names(monkeypatch: pytest.MonkeyPatch) -> None:
     """Broken: a long listing loses or repeats names at the edge of a page."""
-    monkeypatch.setattr("tracker_raft.client.tracker_client.FILES_PAGE", 3)
+    monkeypatch.setattr("tracker_raft.client.calls.names.FILES_PAGE", 3)
     with FakeTracker() as one, client(one) as tracker:
         names = [f"data/{number:02}" for number in range(10)]
         for name in [*names, "other"]:

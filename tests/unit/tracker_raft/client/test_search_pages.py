@@ -16,7 +16,7 @@ NAMES = [f"team/{n:03}-{'Report' if n % 50 < 2 else 'note'}" for n in range(120)
 @pytest.fixture
 def client(monkeypatch):
     monkeypatch.setattr("tracker_raft.machine.names.registry.SEARCH_WORK_PER_ROW", 2)
-    monkeypatch.setattr("tracker_raft.client.tracker_client.FILES_PAGE", 7)
+    monkeypatch.setattr("tracker_raft.client.calls.names.FILES_PAGE", 7)
     client = MachineClient()
     client.publish_many([NewFile(name, **placeholder(name)) for name in [*NAMES, "z/report"]])
     return client

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
@@ -11,30 +11,23 @@ from typing import Any
 from tracker_raft.client.calls.arguments import OMITTED, narrowing
 from tracker_raft.client.calls.conditions import target_of
 from tracker_raft.client.calls.pages import check_advance, pages
-from tracker_raft.client.decoding import decode_key, read_key, read_reply, sent_as
+from tracker_raft.client.decoding import decode_key, read_reply, sent_as
 from tracker_raft.client.references import (
     Reference,
     check_prefix,
     check_same,
     reference_of,
 )
-from tracker_raft.client.transport.call import Reply
-from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.errors import NotFound
-from tracker_raft.fleet.client.calls.placements import ordered_selector
-from tracker_raft.fleet.client.results import AgentRecord, RolloutHost
+from tracker_raft.fleet.client.calls.placements import PlacementCalls, ordered_selector
+from tracker_raft.fleet.client.results import RolloutHost
 from tracker_raft.fleet.protocol.agents import AgentState
 from tracker_raft.fleet.protocol.copies import (
-    CONTENTS_MAX,
     Drain,
     KeepVersion,
     ReadCopies,
-    ReadHeldCopies,
     ReadMissingCopies,
     ReadNeededCopies,
-    ReleaseCopies,
-    ReportCopies,
-    ReportFailures,
 )
 from tracker_raft.fleet.protocol.placements import RolloutState
 from tracker_raft.protocol.fields import check_content, check_peer
@@ -42,8 +35,7 @@ from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.arguments import (
     Duration,
     Selector,
-    Size,
-    in_bytes,
+    checked_methods,
 )
 from tracker_raft.support.as_json import AsJson
 
@@ -120,17 +112,6 @@ class MissingCopies(AsJson):
 
 
 @dataclass(frozen=True, slots=True)
-class HeldCopies(AsJson):
-    """The copies of one agent, as the trackers count them."""
-
-    revision: int
-    run: int
-    contents: frozenset[bytes]
-    needed: frozenset[bytes]
-    """The content ids that the agent may not evict now."""
-
-
-@dataclass(frozen=True, slots=True)
 class Draining(AsJson):
     """The progress of a drain, which moves the needed copies off a host.
 
@@ -155,15 +136,9 @@ class Draining(AsJson):
         return bool(self.agents) and not self.needed and not self.unknown
 
 
-class CopyCalls:
-    """The methods of :class:`~tracker_raft.TrackerClient` for copies. They need cluster
-    version 4: until all trackers run release 0.3.0, writes are refused."""
-
-    call: Callable[..., Reply]
-    lookup: Callable[..., FileRecord]
-    _deadline: Callable[[Duration | None], Deadline]
-    _checks_conditions: bool
-    agents: Callable[..., Iterator[AgentRecord]]
+@checked_methods
+class CopyCalls(PlacementCalls):
+    """The calls for the copies that agents keep."""
 
     def keep(
         self,
@@ -311,102 +286,9 @@ class CopyCalls:
                 return
             check_advance(operation, reply, (operation.after,), (after,))
 
-    # -- for agents -------------------------------------------------------------------------------
-
-    def held_copies(
-        self,
-        peer: str,
-        *,
-        room_for: bytes = b"",
-        last_resort: bool = False,
-        deadline_s: Duration | None = None,
-    ) -> HeldCopies:
-        """Return the copies that the trackers count for ``peer``, an agent of this user. Raises
-        :class:`NotFound` unless it is registered."""
-
-        def make(after: str = "") -> ReadHeldCopies:
-            return ReadHeldCopies(peer, bytes.fromhex(after), room_for, last_resort)
-
-        call = partial(self.call, deadline_s=deadline_s)
-        found = [*pages(call, make, "copies", _held, lambda row: (row[0].hex(),))]
-        rows = dict(row for _, page in found for row in page)
-        contents, needed = frozenset(rows), frozenset(filter(rows.get, rows))
-        # The revision is that of the first page: a report is refused if the list has changed since.
-        return read_reply(make(), found[0][0], HeldCopies, contents=contents, needed=needed)
-
-    def report_copies(
-        self,
-        peer: str,
-        revision: int,
-        held: Sequence[bytes],
-        lost: Sequence[bytes],
-        room_bytes: Size,
-        ready: bytes,
-        *,
-        checked: Sequence[tuple[bytes, int]] | None = None,
-        deadline_s: Duration | None = None,
-    ) -> tuple[int, frozenset[bytes]]:
-        """Report the contents that agent ``peer`` has gained (``held``) and ``lost`` since
-        ``revision``. ``checked`` has the checks that it has passed, if it can check.
-
-        Return the next revision, and the contents of ``held`` that were refused because of a limit.
-        Raises :class:`Conflict` if the trackers have another revision, and :class:`NotFound`.
-        """
-        room_bytes = in_bytes(room_bytes)
-        fields = tuple(held), tuple(lost), room_bytes, ready, checked is not None
-        operation = ReportCopies(peer, revision, *fields, tuple(checked or ()))
-        reply = self.call(operation, deadline_s=deadline_s)
-        next_revision = read_key(operation, reply, "revision", int)
-        return next_revision, read_key(operation, reply, "refused", _contents)
-
-    def report_failures(
-        self,
-        peer: str,
-        failures: Mapping[bytes, str],
-        *,
-        codes: Mapping[bytes, str] | None = None,
-        deadline_s: Duration | None = None,
-    ) -> None:
-        """Replace the list of the contents that agent ``peer`` cannot get, each with the reason.
-        ``codes`` is as in :meth:`report_agent`.
-
-        Needs cluster version 5. Raises :class:`NotFound` unless the agent is registered.
-        """
-        operation = ReportFailures(
-            peer, tuple(sorted(failures.items())), tuple((codes or {}).items())
-        )
-        self.call(operation, deadline_s=deadline_s)
-
-    def release_copies(
-        self,
-        peer: str,
-        contents: Collection[bytes],
-        *,
-        room_for: bytes = b"",
-        last_resort: bool = False,
-        only_duplicates: bool = False,
-        deadline_s: Duration | None = None,
-    ) -> frozenset[bytes]:
-        """Ask whether an agent may evict these contents. Returns those that must stay."""
-        asked, needed = sorted(contents), set[bytes]()
-        for start in range(0, len(asked), CONTENTS_MAX):
-            some = tuple(asked[start : start + CONTENTS_MAX])
-            operation = ReleaseCopies(peer, some, room_for, last_resort, only_duplicates)
-            reply = self.call(operation, deadline_s=deadline_s)
-            needed |= read_key(operation, reply, "needed", _contents)
-        return frozenset(needed)
-
-
-def _contents(values: Sequence[object]) -> frozenset[bytes]:
-    return frozenset(check_content("content", value) for value in values)
-
 
 def _key_of(one: MissingCopies) -> tuple[str]:
     return (f"{one.name}@v{one.version}",)
-
-
-def _held(row: dict[str, Any]) -> tuple[bytes, bool]:
-    return check_content("content", row["content"]), decode_key(row, "needed", bool)
 
 
 def _needed_page(body: dict[str, Any]) -> tuple[list[tuple[str, bool]], bytes, int]:

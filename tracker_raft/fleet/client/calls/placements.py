@@ -3,41 +3,33 @@
 from __future__ import annotations
 
 import secrets
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import partial
 from typing import Any
 
+from tracker_raft.client.base import BaseClient
 from tracker_raft.client.calls.arguments import OMITTED, milliseconds, narrowing
 from tracker_raft.client.calls.conditions import target_of
 from tracker_raft.client.calls.pages import pages
-from tracker_raft.client.calls.swarm import learn_tickets
+from tracker_raft.client.calls.writing import WritingCalls
 from tracker_raft.client.decoding import decode, decode_key, read_reply
 from tracker_raft.client.references import Reference, current_reference
-from tracker_raft.client.transport.call import Reply
-from tracker_raft.client.transport.deadline import Clock, Deadline
-from tracker_raft.client.transport.requester import Requester
-from tracker_raft.config import ClientConfig
+from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.errors import (
     BadRequest,
     Conflict,
     NotFound,
 )
 from tracker_raft.fleet.client.results import (
-    AgentLease,
     AgentRecord,
-    Assignments,
     Placement,
     Rollout,
     RolloutHost,
 )
-from tracker_raft.fleet.protocol.agents import AgentReport, ReadAgents, ReportAgent, join_labels
-from tracker_raft.fleet.protocol.assignment_changes import KnownRows
-from tracker_raft.fleet.protocol.copies import RegisterAgent
+from tracker_raft.fleet.protocol.agents import ReadAgents, join_labels
 from tracker_raft.fleet.protocol.placements import (
-    KNOWN_BYTES_MAX,
     AddPlacement,
-    AwaitAssignments,
     EndPlacement,
     ReadPlacements,
     ReadRollout,
@@ -46,7 +38,6 @@ from tracker_raft.fleet.protocol.rollouts import Preheat
 from tracker_raft.fleet.protocol.turns import (
     parse_at_once,
 )
-from tracker_raft.identity.tickets import Tickets
 from tracker_raft.origins.protocol.operations import BindOrigin, UnbindOrigin
 from tracker_raft.origins.protocol.placed_repos import (
     BOUND_TO,
@@ -57,44 +48,21 @@ from tracker_raft.origins.protocol.placed_repos import (
     repo_url,
     round_url,
 )
-from tracker_raft.protocol.files import Lookup
-from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.arguments import (
     Duration,
-    Labels,
     Selector,
-    Size,
-    as_text,
-    in_bytes,
-    in_seconds,
+    checked_methods,
 )
 from tracker_raft.support.awaiting import run_polls
 from tracker_raft.support.system.late_imports import LATE_IMPORT
 from tracker_raft.support.values import labels_of
 
 PAGE = 500
-SILENCE_S = 5.0
-"""Silence after which a tracker is pinged while an agent waits. Long, because many agents wait all
-the time."""
 
 
-class PlacementCalls:
-    """The methods of :class:`~tracker_raft.TrackerClient` for placements and agents.
-
-    They raise :class:`~tracker_raft.errors.Unsupported` while a tracker of the cluster runs a
-    release before 0.2.0.
-    """
-
-    config: ClientConfig
-    call: Callable[..., Reply]
-    lookup: Callable[..., FileRecord]
-    _requester: Requester
-    _clock: Clock
-    _deadline: Callable[[Duration | None], Deadline]
-    _checks_conditions: bool
-    tickets: Tickets | None = None
-    _assigned = KnownRows()
-    """The rows of the last reply to ``assignments``, which the trackers need not send again."""
+@checked_methods
+class PlacementCalls(WritingCalls):
+    """The calls for placements and agents."""
 
     def place(
         self,
@@ -263,10 +231,7 @@ class PlacementCalls:
         Example:
             >>> labels = {agent.host: agent.labels for agent in client.agents()}
         """
-        call = partial(self.call, deadline_s=deadline_s)
-        make = partial(ReadAgents, limit=PAGE, with_keys=True)
-        for _, page in pages(call, make, "agents", AgentRecord, _peer_of):
-            yield from page
+        yield from read_agents(self, deadline_s)
 
     def rollout(self, name: Reference, *, deadline_s: Duration | None = None) -> Rollout:
         """Read how far the hosts of a placed reference are.
@@ -287,17 +252,7 @@ class PlacementCalls:
             >>> print(client.rollout("models/a@stable").is_complete)
         """
         name = placed_name(current_reference(self, name, deadline_s)[0])
-        call = partial(self.call, deadline_s=deadline_s)
-        make = partial(ReadRollout, name, limit=PAGE)
-        hosts: list[RolloutHost] = []
-        found = Rollout(name, None, ())
-        try:
-            for reply, page in pages(call, make, "hosts", RolloutHost, _peer_of):
-                hosts += page
-                found = read_reply(make(), reply, Rollout, name=name, hosts=tuple(hosts))
-        except NotFound as error:
-            raise _with_url(error, name) from None
-        return found
+        return read_rollout(self, name, deadline_s)
 
     def wait_for_rollout(
         self,
@@ -339,93 +294,26 @@ class PlacementCalls:
         polls = rollout_polls(self, name, version=version, progress=progress, deadline_s=deadline_s)
         return run_polls(polls, self._requester.pause)
 
-    def report_agent(
-        self,
-        peer: str,
-        *,
-        host: str,
-        labels: Labels | None = None,
-        store_bytes: Size = 0,
-        store_limit_bytes: Size | None = None,
-        lease_s: Duration = 60.0,
-        reports: Sequence[AgentReport] = (),
-        codes: Mapping[bytes, str] | None = None,
-        run: int = 0,
-        deadline_s: Duration | None = None,
-    ) -> float:
-        """Renew the lease of agent ``peer`` and report its progress. Return the lease's duration in
-        seconds.
 
-        Repeat the call after each third of that time. A report with nothing new costs the trackers
-        almost nothing. ``reports`` has one item for each content that the agent fetches or cannot
-        get, and replaces the earlier ones. ``run`` is a random number that registers the agent as
-        one that reports its copies. That needs cluster version 4. ``codes`` has the
-        :class:`FailureCode` of each failed content, and is ignored before cluster version 10.
-        """
-        make = partial(RegisterAgent, run=run) if run else ReportAgent
-        operation = make(
-            peer,
-            host,
-            ordered_selector(as_text(labels or "")),
-            in_bytes(store_bytes),
-            in_bytes(store_limit_bytes) or 0,
-            milliseconds("lease_s", lease_s),
-            tuple(reports),
-            codes=tuple((codes or {}).items()),
-        )
+def read_agents(client: BaseClient, deadline_s: Duration | None) -> Iterator[AgentRecord]:
+    call = partial(client.call, deadline_s=deadline_s)
+    make = partial(ReadAgents, limit=PAGE, with_keys=True)
+    for _, page in pages(call, make, "agents", AgentRecord, _peer_of):
+        yield from page
 
-        def read(body: dict[str, Any]) -> AgentLease:
-            if self.tickets is not None:
-                learn_tickets(self.tickets, body)
-            return AgentLease.of(body)
 
-        return read_reply(operation, self.call(operation, deadline_s=deadline_s), read)
-
-    def assignments(
-        self, peer: str, seen: str | None = None, wait_s: Duration = 30.0
-    ) -> Assignments:
-        """Return the references and versions that agent ``peer`` should have.
-
-        ``seen`` is the revision that the agent knows. With it, the call waits up to ``wait_s`` for
-        another one. Raises :class:`NotFound` if the agent has no lease: report it again, and keep
-        what is there.
-        """
-        wait_s = in_seconds(wait_s)
-        wait_ms = milliseconds("wait_s", wait_s)
-        known = self._assigned
-        operation = AwaitAssignments(
-            peer, seen or "", wait_ms, known.hashes[:KNOWN_BYTES_MAX], known.is_of(seen)
-        )
-        reply = self._requester.wait(
-            operation,
-            Deadline(wait_s + self.config.deadline_s),
-            attempt_s=wait_s + self.config.attempt_timeout_s,
-            silence_s=max(SILENCE_S, self.config.silence_s),
-        )
-
-        def read(body: dict[str, Any]) -> Assignments:
-            body = known.completed(body)
-            self._assigned = KnownRows(body)
-            self._requester.note_fleet(_count_or_zero(body, "fleet"))
-            for key in body.keys() & {"assignments", "kept"}:
-                body[key] = [
-                    row | {"file": self._described(row["file"])} if "short" in row else row
-                    for row in body[key]
-                ]
-            return _assignments(body)
-
-        return read_reply(operation, reply, read)
-
-    def _described(self, file: dict[str, Any]) -> dict[str, Any]:
-        """Complete a file record with its time, publisher and metadata, which the trackers left out
-        so that the assignments fit a frame."""
-        lookup = Lookup(FileRecord.from_wire(file).versioned)
-        try:
-            found = self.call(lookup).body["files"][0]
-        except NotFound:  # the next assignments lack it
-            return file
-        about = "published_ms", "publisher", "meta"
-        return file | {key: found[key] for key in about if key in found}
+def read_rollout(client: BaseClient, name: str, deadline_s: Duration | None) -> Rollout:
+    call = partial(client.call, deadline_s=deadline_s)
+    make = partial(ReadRollout, name, limit=PAGE)
+    hosts: list[RolloutHost] = []
+    found = Rollout(name, None, ())
+    try:
+        for reply, page in pages(call, make, "hosts", RolloutHost, _peer_of):
+            hosts += page
+            found = read_reply(make(), reply, Rollout, name=name, hosts=tuple(hosts))
+    except NotFound as error:
+        raise _with_url(error, name) from None
+    return found
 
 
 def ordered_selector(on: str) -> str:
@@ -448,15 +336,9 @@ def _peer_of(row: AgentRecord | RolloutHost) -> tuple[str]:
 
 
 def _placement(row: dict[str, Any]) -> Placement:
-    hosts, percent = _count_or_zero(row, "at_once"), _count_or_zero(row, "at_once_percent")
+    hosts, percent = count_or_zero(row, "at_once"), count_or_zero(row, "at_once_percent")
     return decode(Placement, row, at_once=f"{percent}%" if percent else hosts or None)
 
 
-def _count_or_zero(row: dict[str, Any], key: str) -> int:
+def count_or_zero(row: dict[str, Any], key: str) -> int:
     return decode_key(row, key, int) if key in row else 0
-
-
-def _assignments(body: dict[str, Any]) -> Assignments:
-    """Only an agent that is registered with a ``run`` gets the revision of its copies."""
-    revision = decode_key(body, "copies", int) if "run" in body else 0
-    return decode(Assignments, body, copies_revision=revision)

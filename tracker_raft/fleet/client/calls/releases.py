@@ -2,30 +2,26 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from typing import Any
 
+from tracker_raft.client.base import BaseClient
 from tracker_raft.client.calls.arguments import LevelOrWord
+from tracker_raft.client.calls.names import NameCalls
 from tracker_raft.client.calls.pages import pages
 from tracker_raft.client.decoding import decode_key
 from tracker_raft.client.references import Reference, current_reference
 from tracker_raft.client.transport.call import Reply
-from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.fleet.client.release import Release
 from tracker_raft.fleet.protocol.releases import ReadReleases
 from tracker_raft.protocol.fields import split_reference
 from tracker_raft.protocol.operation import Level, Operation
-from tracker_raft.protocol.records import FileRecord
-from tracker_raft.support.arguments import Duration
+from tracker_raft.support.arguments import Duration, checked_methods
 from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 
-class ReleaseCalls:
-    """The methods of :class:`~tracker_raft.TrackerClient` that list releases."""
-
-    call: Callable[..., Reply]
-    lookup: Callable[..., FileRecord]
-    _deadline: Callable[[Duration | None], Deadline]
+@checked_methods
+class ReleaseCalls(NameCalls):
+    """The calls that list releases."""
 
     def releases(
         self,
@@ -62,7 +58,7 @@ class ReleaseCalls:
                 from tracker_raft.origins.protocol.placed_repos import placed_name
             name = placed_name(name)
         bare = split_reference(name)[0]
-        found = self._read_releases({"name": bare}, level, deadline_s)
+        found = read_releases(self, {"name": bare}, level, deadline_s)
         return {one: releases for one, releases in found.items() if name in (bare, one)}
 
     def all_releases(
@@ -73,21 +69,23 @@ class ReleaseCalls:
         deadline_s: Duration | None = None,
     ) -> dict[str, tuple[Release, ...]]:
         """Return what :meth:`releases` does, for all references that start with ``prefix``."""
-        return self._read_releases({"prefix": prefix}, level, deadline_s)
+        return read_releases(self, {"prefix": prefix}, level, deadline_s)
 
-    def _read_releases(
-        self, which: dict[str, Any], level: LevelOrWord, deadline_s: Duration | None
-    ) -> dict[str, tuple[Release, ...]]:
-        deadline = self._deadline(deadline_s)
 
-        def call(operation: Operation) -> Reply:
-            return self.call(operation, level=level, deadline_s=deadline.rest())
+def read_releases(
+    client: BaseClient, which: dict[str, Any], level: LevelOrWord, deadline_s: Duration | None
+) -> dict[str, tuple[Release, ...]]:
+    """Return the releases of the references with the ``name`` or ``prefix`` in ``which``."""
+    deadline = client._deadline(deadline_s)
 
-        def page_after(after: str = "") -> Operation:
-            return ReadReleases(**which, after=after)
+    def call(operation: Operation) -> Reply:
+        return client.call(operation, level=level, deadline_s=deadline.rest())
 
-        listing = pages(call, page_after, "references", _history_of, lambda row: row[:1])
-        return {name: releases for _, page in listing for name, releases in page if releases}
+    def page_after(after: str = "") -> Operation:
+        return ReadReleases(**which, after=after)
+
+    listing = pages(call, page_after, "references", _history_of, lambda row: row[:1])
+    return {name: releases for _, page in listing for name, releases in page if releases}
 
 
 def _history_of(row: dict[str, Any]) -> tuple[str, tuple[Release, ...]]:

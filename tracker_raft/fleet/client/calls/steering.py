@@ -2,24 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from tracker_raft.client.calls.conditions import target_of
+from tracker_raft.client.calls.publishers import PublisherCalls
+from tracker_raft.client.calls.publishing import PublishingCalls
 from tracker_raft.client.decoding import read_key
-from tracker_raft.client.page_results import PeerPage
 from tracker_raft.client.references import Reference, reference_of
-from tracker_raft.client.results import Published, Tagged
-from tracker_raft.client.transport.call import Reply
-from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.errors import (
     Conflict,
     Contended,
     P2PError,
 )
-from tracker_raft.fleet.client.calls.copies import VersionCopies
+from tracker_raft.fleet.client.calls.copies import CopyCalls, VersionCopies
 from tracker_raft.fleet.client.results import Rollout, Undone
 from tracker_raft.fleet.protocol.rollouts import SkipHost
 from tracker_raft.origins.protocol.placed_repos import placed_name
@@ -28,34 +26,18 @@ from tracker_raft.protocol.files import Publish
 from tracker_raft.protocol.meta import meta_text
 from tracker_raft.protocol.records import FileRecord
 from tracker_raft.protocol.retention import Tag
-from tracker_raft.support.arguments import Duration
+from tracker_raft.support.arguments import Duration, checked_methods
 from tracker_raft.support.output.hints import quoted_command
 from tracker_raft.support.system.late_imports import LATE_IMPORT
-
-if TYPE_CHECKING:
-    pass
 
 COPIES: Final = 2
 """The number of copies of a version that an undo publishes again, if nobody has asked for a
 number."""
 
 
-class SteeringCalls:
-    """The methods of :class:`~tracker_raft.TrackerClient` that skip a host and undo a
-    rollout. They need cluster version 6."""
-
-    call: Callable[..., Reply]
-    _deadline: Callable[[Duration | None], Deadline]
-    _checks_conditions: bool
-    copies: Callable[..., VersionCopies]
-    keep: Callable[..., VersionCopies]
-    lookup: Callable[..., FileRecord]
-    peers: Callable[..., PeerPage]
-    _publish: Callable[..., Published]
-    rollout: Callable[..., Rollout]
-    signer_refusal: Callable[..., str | None]
-    _tag: Callable[..., Tagged]
-    tag_warning: Callable[..., str]
+@checked_methods
+class SteeringCalls(CopyCalls, PublishingCalls, PublisherCalls):
+    """The calls that skip a host and undo a rollout."""
 
     def skip_host(self, name: Reference, host: str, *, deadline_s: Duration | None = None) -> int:
         """Let the rollouts of a reference go past a host, until that host works again.

@@ -8,6 +8,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
 
+from tracker_raft.client.base import BaseClient
 from tracker_raft.client.calls.arguments import OMITTED, milliseconds, narrowing
 from tracker_raft.client.decoding import decode, decode_key, read_key, read_reply, sent_as
 from tracker_raft.client.transport.call import Reply
@@ -70,13 +71,13 @@ class Committed(AsJson):
     created: bool
 
 
-class StagingCalls:
-    """The methods of :class:`~tracker_raft.TrackerClient` for a push. Before cluster version
-    5 they raise :class:`Unsupported` or :class:`UnknownOperation`."""
+class StagingClient:
+    """The steps of one push, through ``client``."""
 
-    call: Callable[..., Reply]
-    _deadline: Callable[..., Deadline]
-    _push_signer: PushSigner | None
+    def __init__(self, client: BaseClient) -> None:
+        self._client = client
+        own = client.identity
+        self._signer = None if own is None else PushSigner(own, client.call)
 
     def check_push(
         self,
@@ -91,7 +92,7 @@ class StagingCalls:
         """Begin a push: raise what :meth:`stage` would raise for any content. Returns ``began``
         for that call, the position of this push among others."""
         operation = CheckPush(name, b"", 0, _tags(tags), copies, _selector(on), or_fewer)
-        reply = self.call(operation, deadline_s=deadline_s)
+        reply = self._client.call(operation, deadline_s=deadline_s)
         return read_key(operation, reply, "began", int)
 
     def stage(
@@ -119,7 +120,7 @@ class StagingCalls:
         lease_s: Duration = STAGE_LEASE_MS / 1000,
         deadline_s: Duration | None = None,
     ) -> Staged:
-        """Have agents fetch ``content`` as the next version of ``name``, as :meth:`keep` does.
+        """Have agents fetch ``content`` as the next version of ``name``, as ``keep`` does.
 
         :meth:`copies` tells how far they are. Call :meth:`renew_stage` well within ``lease_s``.
         ``began`` is the result of :meth:`check_push`, or 0 for now. ``meta`` is as in
@@ -134,7 +135,7 @@ class StagingCalls:
         manifest_bytes = in_bytes(manifest_bytes)
         piece_bytes = in_bytes(piece_bytes)
         lease_s = in_seconds(lease_s)
-        push, deadline = 1 + secrets.randbelow(INTEGER_MAX), self._deadline(deadline_s)
+        push, deadline = 1 + secrets.randbelow(INTEGER_MAX), self._client._deadline(deadline_s)
         numbers, lease_ms = (size, manifest_bytes, piece_bytes), milliseconds("lease_s", lease_s)
         wish = _tags(tags), copies, _selector(on), apart, or_fewer, anew, began
         fields = (name, content_bytes(content), push, *numbers, *wish, lease_ms)
@@ -180,7 +181,7 @@ class StagingCalls:
     def renew_stage(self, staged: Staged, *, deadline_s: Duration | None = None) -> None:
         """Renew the lease of a staged version. Raises :class:`NotFound` if the lease has ended, so
         that you must :meth:`stage` it again."""
-        self.call(RenewStage(*_lease(staged)), deadline_s=deadline_s)
+        self._client.call(RenewStage(*_lease(staged)), deadline_s=deadline_s)
 
     def commit_stage(
         self,
@@ -210,7 +211,7 @@ class StagingCalls:
         lease has ended or the version needs another number, :class:`Forbidden` and
         :class:`LimitReached`. Nothing has changed then.
         """
-        file, deadline = staged.file, self._deadline(deadline_s)
+        file, deadline = staged.file, self._client._deadline(deadline_s)
         plain = CommitStage(
             *_lease(staged),
             staged.tags,
@@ -252,7 +253,7 @@ class StagingCalls:
 
     def _end_stage(self, staged: Staged, finished: bool) -> None:
         try:
-            self.call(EndStage(*_lease(staged), finished, staged.job), deadline_s=FINISH_S)
+            self._client.call(EndStage(*_lease(staged), finished, staged.job), deadline_s=FINISH_S)
         except P2PError as error:
             _log.info("another push of %s will count as a retry: %s", staged.file.versioned, error)
 
@@ -260,11 +261,11 @@ class StagingCalls:
         """End the lease of a staged version, so that no later commit succeeds. Idempotent. Return
         whether it was committed before, which is not undone."""
         operation = EndStage(*_lease(staged))
-        reply = self.call(operation, deadline_s=deadline_s)
+        reply = self._client.call(operation, deadline_s=deadline_s)
         return read_key(operation, reply, "committed", bool)
 
     def _within(self, operation: Operation, deadline: Deadline) -> Reply:
-        return self.call(operation, deadline_s=deadline.rest())
+        return self._client.call(operation, deadline_s=deadline.rest())
 
     def _sign_and_run(
         self,
@@ -274,8 +275,7 @@ class StagingCalls:
     ) -> Reply:
         """Run a step of a push, signed if this client signs. Sign and run it again whenever another
         writer changed the name first."""
-        signer = self._push_signer
-        if signer is None:
+        if (signer := self._signer) is None:
             return self._within(plain, deadline)
         return signer.contention.run(
             plain.name, lambda is_stale: self._within(signed(signer), deadline), deadline

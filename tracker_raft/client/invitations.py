@@ -3,17 +3,15 @@ one of them."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from typing import NamedTuple
 
 from tracker_raft.client.decoding import read_key
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.transport.requester import Requester
 from tracker_raft.config import Address, ClientConfig
-from tracker_raft.errors import P2PError
 from tracker_raft.protocol.fields import check_peer
-from tracker_raft.protocol.swarm import Invitations, Invite, check_token
-from tracker_raft.support.arguments import Duration, checked_with_hint
+from tracker_raft.protocol.swarm import Invitations, check_token
 
 ASK_S = 1.0
 """Time for one tracker to accept an invitation."""
@@ -24,10 +22,6 @@ OUTAGE_S = 20.0
 """The time for finding another tracker."""
 INVITATIONS_MAX = 64
 """The most invitations that are read from one reply."""
-_NO_TOKEN = (
-    "TrackerClient.invite only asks peers to connect. To create a join token, as "
-    "TrackerNode.invite does, call client.join_line(role)"
-)
 
 
 class Invitation(NamedTuple):
@@ -71,62 +65,6 @@ class InvitationStream:
 
     def __repr__(self) -> str:
         return f"<InvitationStream of {self.peer}>"
-
-
-class InvitingCalls:
-    """The methods of :class:`~tracker_raft.TrackerClient` for unreachable peers."""
-
-    config: ClientConfig
-    _requester: Requester
-    _deadline: Callable[[Duration | None], Deadline]
-
-    @checked_with_hint(_NO_TOKEN)
-    def invite(
-        self,
-        peers: Sequence[str],
-        address: str | Address,
-        token: bytes,
-        *,
-        deadline_s: Duration | None = None,
-    ) -> tuple[str, ...]:
-        """Ask peers to connect to this peer. For a join token, call :meth:`join_line` instead.
-
-        A peer calls this when it cannot reach others. It asks up to 32 ``peers`` to connect to
-        ``address`` and to present ``token``, 16 bytes. The call is unrelated to
-        ``TrackerNode.invite`` and ``p2p-cluster invite``.
-
-        Returns the peers that were waiting for invitations. Trackers replace the host of
-        ``address`` by the one this request comes from. Raises the error of the last tracker if none
-        accepted.
-        """
-        deadline = self._deadline(deadline_s)
-        left, asked = tuple(peers), list[str]()
-        taken, refusal = False, P2PError("no tracker was tried")
-        for tracker in self._requester.rotation.addresses:
-            operation = Invite(left, str(address), token)
-            try:
-                reply = self._requester.ask(
-                    tracker, operation, deadline.within(ASK_S), silence_s=self._requester.silence_s
-                )
-                found = read_key(operation, reply, "asked", tuple[str, ...])
-            except P2PError as error:
-                refusal = error
-                if deadline.left_s() <= 0:
-                    break
-                continue
-            taken = True
-            asked += [peer for peer in left if peer in found]
-            left = tuple(peer for peer in left if peer not in found)
-            if not left:
-                break
-        if not taken:
-            raise refusal
-        return tuple(asked)
-
-    def invitations(self, peer: str) -> InvitationStream:
-        """Receive the invitations of ``peer``. Must be closed; closing this client closes it
-        too."""
-        return InvitationStream(self._requester.sibling(), peer, self.config)
 
 
 def _invitations(found: Sequence[tuple[str, bytes]]) -> tuple[Invitation, ...]:

@@ -2,34 +2,34 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from functools import partial
 from typing import Any
 
-from tracker_raft.client.calls.arguments import LevelOrWord, milliseconds
+from tracker_raft.client.base import BaseClient
+from tracker_raft.client.calls.arguments import milliseconds
 from tracker_raft.client.decoding import Seconds, decode_key, read_key, read_reply
-from tracker_raft.client.page_results import PeerPage
-from tracker_raft.client.references import Reference, check_same, reference_of
-from tracker_raft.client.transport.call import Reply
-from tracker_raft.client.transport.deadline import Deadline
+from tracker_raft.client.invitations import ASK_S, InvitationStream
 from tracker_raft.config import Address
+from tracker_raft.errors import P2PError
 from tracker_raft.identity.tickets import Tickets
 from tracker_raft.protocol.access import check_key
-from tracker_raft.protocol.fields import check_int, content_bytes, parse_content_hex
-from tracker_raft.protocol.operation import Level
-from tracker_raft.protocol.records import FileRecord
-from tracker_raft.protocol.swarm import Complete, Join, JoinMany, Leave, Peers, Renew
+from tracker_raft.protocol.fields import check_int, content_bytes
+from tracker_raft.protocol.swarm import Complete, Invite, Join, JoinMany, Leave, Renew
 from tracker_raft.support.arguments import Duration
 
 
-class SwarmCalls:
-    """The methods of :class:`~tracker_raft.TrackerClient` for swarms."""
+class SwarmClient:
+    """The calls by which a peer announces what it serves, through ``client``."""
 
-    call: Callable[..., Reply]
-    lookup: Callable[..., FileRecord]
-    tickets: Tickets | None
-    _call: Callable[..., Reply]
-    _deadline: Callable[[Duration | None], Deadline]
+    def __init__(self, client: BaseClient) -> None:
+        self._client = client
+
+    @property
+    def tickets(self) -> Tickets | None:
+        """The tickets (:mod:`tracker_raft.identity.tickets`) that admit the client to other peers,
+        as learned by joins, renewals and listings of peers. None if it has no certificate."""
+        return self._client._tickets
 
     def join(
         self,
@@ -90,13 +90,13 @@ class SwarmCalls:
             granted_s = decode_key(body, "lease_ms", Seconds)
             return granted_s, check_int("joined", body["joined"], 1, len(contents))
 
-        return read_reply(operation, self.call(operation, deadline_s=deadline_s), read)
+        return read_reply(operation, self._client.call(operation, deadline_s=deadline_s), read)
 
     def complete(
         self, peer: str, content: bytes | str, *, deadline_s: Duration | None = None
     ) -> None:
         """Announce that ``peer`` has all of ``content``. Raises :class:`NotFound`: join first."""
-        self.call(Complete(peer, content_bytes(content)), deadline_s=deadline_s)
+        self._client.call(Complete(peer, content_bytes(content)), deadline_s=deadline_s)
 
     def leave(
         self, peer: str, content: bytes | str = b"", *, deadline_s: Duration | None = None
@@ -104,7 +104,7 @@ class SwarmCalls:
         """Remove ``peer`` from the swarm of ``content``, or from all; returns the number of
         swarms."""
         operation = Leave(peer, b"" if content == b"" else content_bytes(content))
-        reply = self.call(operation, deadline_s=deadline_s)
+        reply = self._client.call(operation, deadline_s=deadline_s)
         return read_key(operation, reply, "left", int)
 
     def renew(self, peer: str, *, deadline_s: Duration | None = None) -> float:
@@ -115,69 +115,60 @@ class SwarmCalls:
         return self._lease(Renew(peer), deadline_s)
 
     def _lease(self, operation: Join | Renew, deadline_s: Duration | None) -> float:
-        reply = self.call(operation, deadline_s=deadline_s)
+        reply = self._client.call(operation, deadline_s=deadline_s)
         if self.tickets is not None:
             read_reply(operation, reply, partial(learn_tickets, self.tickets))
         return read_key(operation, reply, "lease_ms", Seconds)
 
-    def peers(
+    def invite(
         self,
-        content: Reference | bytes,
+        peers: Sequence[str],
+        address: str | Address,
+        token: bytes,
         *,
-        limit: int = 50,
-        skip: int = 0,
-        zone: str = "",
-        level: LevelOrWord | None = None,
         deadline_s: Duration | None = None,
-    ) -> PeerPage:
-        """List the peers that serve a version, complete ones first.
+    ) -> tuple[str, ...]:
+        """Ask peers to connect to this peer.
 
-        In a cluster with an identity, the call also gets or renews this client's ticket, which
-        peers ask for before they send the content.
+        A peer calls this when it cannot reach others. It asks up to 32 ``peers`` to connect to
+        ``address`` and to present ``token``, 16 bytes. The call is unrelated to
+        ``TrackerNode.invite`` and ``p2p-cluster invite``.
 
-        Args:
-            content: ``NAME``, ``NAME@TAG``, ``NAME@vN``, a record or a content id. An unknown id
-                has no peers.
-            limit: The size of the page, from 1 to 200.
-            skip: Rotate the list, so that callers with different values get different peers.
-            zone: List the peers of this zone before all others. Trackers before 0.9.0 ignore it.
-            level: How fresh the answer must be: ``"linearizable"``, ``"session"`` or ``"local"``.
-                None means linearizable for a name, and local for a content id.
-            deadline_s: The time for the whole call with its retries, such as ``"30s"``. None uses
-                the default of the client.
-
-        Returns:
-            A :class:`PeerPage`. Iterating gives up to ``limit`` of its ``total`` peers.
-
-        Raises:
-            NotFound: The name or version does not exist.
-            BadRequest: An argument is invalid.
-            Unavailable: No tracker answered, or the cluster has no leader.
-
-        Example:
-            >>> addresses = [one.address for one in client.peers("models/a@stable")]
+        Returns the peers that were waiting for invitations. Trackers replace the host of
+        ``address`` by the one this request comes from. Raises the error of the last tracker if none
+        accepted.
         """
-        call: Callable[..., Reply] = partial(self.call, deadline_s=deadline_s)
-        given = content
-        if not isinstance(content, bytes | bytearray | memoryview):
-            content = reference_of(content)
-        if isinstance(content, str) and parse_content_hex(content) is None:
-            # The look-up and the listing share one deadline.
-            call = partial(self._call, deadline=self._deadline(deadline_s))
-            level = level or Level.LINEARIZABLE
-            record = self.lookup(content, level=level, deadline_s=deadline_s)
-            check_same(given, record)
-            content = record.content
-        level = level or Level.LOCAL
-        found, tickets = content_bytes(content), self.tickets
-        due = tickets is not None and tickets.is_due(found)
-        operation = Peers(found, limit, skip, due, zone)
-        if due and tickets is not None and not tickets.of(found) and level is Level.LOCAL:
-            level = Level.SESSION  # the tracker has to know the name that was looked up
-        reply = call(operation, level=level)
-        if tickets is not None:
-            read_reply(operation, reply, partial(learn_tickets, tickets, content=found))
-        return read_reply(operation, reply, PeerPage)
+        deadline = self._client._deadline(deadline_s)
+        left, asked = tuple(peers), list[str]()
+        taken, refusal = False, P2PError("no tracker was tried")
+        for tracker in self._client._requester.rotation.addresses:
+            operation = Invite(left, str(address), token)
+            try:
+                reply = self._client._requester.ask(
+                    tracker,
+                    operation,
+                    deadline.within(ASK_S),
+                    silence_s=self._client._requester.silence_s,
+                )
+                found = read_key(operation, reply, "asked", tuple[str, ...])
+            except P2PError as error:
+                refusal = error
+                if deadline.left_s() <= 0:
+                    break
+                continue
+            taken = True
+            asked += [peer for peer in left if peer in found]
+            left = tuple(peer for peer in left if peer not in found)
+            if not left:
+                break
+        if not taken:
+            raise refusal
+        return tuple(asked)
+
+    def invitations(self, peer: str) -> InvitationStream:
+        """Receive the invitations of ``peer``. Must be closed; closing this client closes it
+        too."""
+        return InvitationStream(self._client._requester.sibling(), peer, self._client.config)
 
 
 def learn_tickets(tickets: Tickets, body: dict[str, Any], content: bytes = b"") -> None:
