@@ -38,7 +38,7 @@ from bench.tracker.scale import scale
 from bench.tracker.snapshot import snapshot
 from bench.tracker.steady import steady
 from bench.year.command import year
-from peer.files.hash_cache import ENVIRONMENT
+from peer.files.source.hash_cache import ENVIRONMENT
 from tracker_raft.cli.common import Guarded
 
 

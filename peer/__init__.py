@@ -19,7 +19,7 @@ To learn how it works, read these five files first:
 
 1. ``fetching/fetcher.py`` takes one request from its name to its destination.
 2. ``transfer/swarm/scheduler.py`` decides which piece to request from which peer.
-3. ``files/store.py`` verifies each piece, and then writes it.
+3. ``files/partials/piece_files.py`` verifies each piece, and then writes it.
 4. ``transfer/upload/seeder.py`` serves pieces to other peers.
 5. ``assembly.py`` puts a :class:`Peer` together.
 
@@ -33,7 +33,7 @@ Read the core in this order, from the lowest layer up:
 * :mod:`.transfer` moves pieces between peers.
 * :mod:`.fetching` resolves a name and chooses where its bytes come from.
 * :mod:`.reading` reads verified parts of files for ``peer.open`` and the gateways.
-* :mod:`.node` has :class:`Peer` and its methods. :mod:`.assembly` builds and closes its parts.
+* :mod:`.peer` has :class:`Peer` and its methods. :mod:`.assembly` builds and closes its parts.
 * :mod:`.api` has :func:`share`, :func:`fetch` and the other functions. :mod:`.following` keeps a
   destination at the newest version.
 * :mod:`.async_peer` has :class:`AsyncPeer`, for asyncio.
@@ -68,14 +68,14 @@ if TYPE_CHECKING:
     from peer.fetching.folder_search import FoundFiles as FoundFiles
     from peer.files.destination import NoSpace as NoSpace
     from peer.files.destination import Occupied as Occupied
-    from peer.files.partial import BeingFetched as BeingFetched
+    from peer.files.partials.partial import BeingFetched as BeingFetched
     from peer.fleet.api import push as push
     from peer.fleet.pushing.request import NotPushed as NotPushed
     from peer.fleet.pushing.request import NotRolledOut as NotRolledOut
     from peer.fleet.pushing.request import Pushed as Pushed
-    from peer.following.follower import Following as Following
+    from peer.following.subscription import Following as Following
     from peer.limits import PeerLimits as PeerLimits
-    from peer.node import Peer as Peer
+    from peer.peer import Peer as Peer
     from peer.origins.api import publish_artifact as publish_artifact
     from peer.origins.api import publish_url as publish_url
     from peer.origins.pushing.urls import PublishedArtifact as PublishedArtifact
@@ -96,12 +96,12 @@ else:
             "peer.content.manifest": "FileEntry Kind Manifest Symlink",
             "peer.fetching.folder_search": "FoundFile FoundFiles",
             "peer.files.destination": "NoSpace Occupied",
-            "peer.files.partial": "BeingFetched",
+            "peer.files.partials.partial": "BeingFetched",
             "peer.fleet.api": "push",
             "peer.fleet.pushing.request": "NotPushed NotRolledOut Pushed",
-            "peer.following.follower": "Following",
+            "peer.following.subscription": "Following",
             "peer.limits": "PeerLimits",
-            "peer.node": "Peer",
+            "peer.peer": "Peer",
             "peer.origins.api": "publish_artifact publish_url",
             "peer.origins.pushing.urls": "PublishedArtifact",
             "peer.progress": "Fetched Progress",

@@ -1,6 +1,6 @@
-"""Builds the parts of a :class:`~peer.node.Peer`, and closes them.
+"""Builds the parts of a :class:`~peer.peer.Peer`, and closes them.
 
-This module and :mod:`peer.node` put the core together with the fleet and the origins. The core gets
+This module and :mod:`peer.peer` put the core together with the fleet and the origins. The core gets
 those two as objects with the interfaces of :mod:`peer.fetching.interfaces` and
 :mod:`peer.reading.interfaces`.
 """
@@ -43,7 +43,7 @@ from tracker_raft.support.system.late_imports import LATE_IMPORT
 from tracker_raft.support.system.this_machine import host_name
 
 if TYPE_CHECKING:
-    from peer.following.follower import Following
+    from peer.following.subscription import Following
     from peer.reading.opening import Opener
     from peer.transfer.monitoring import PeerMonitoring
     from tracker_raft.support.http.port import Handler
@@ -54,7 +54,7 @@ _PORT: Final = r"^(\[.*\]|[^:]*):\d+$"
 class PeerParts:
     """The parts of one peer. None of them refers to the peer, so that a dropped one is collected.
 
-    The arguments are those of :class:`~peer.node.Peer`, after it has merged some into ``settings``.
+    The arguments are those of :class:`~peer.peer.Peer`, after it has merged some into ``settings``.
     ``usual_agent`` is the setting ``agent`` from before that. Without a ``client``, the peer
     owns the one that ``make_client`` returns.
     """
@@ -175,7 +175,7 @@ class PeerParts:
         return opener
 
     def close(self) -> None:
-        """End the running calls, and then close the parts, as :meth:`peer.node.Peer.close` says."""
+        """End the running calls, and then close the parts, as :meth:`peer.peer.Peer.close` says."""
         if self.process == os.getpid():
             close_outside_collector(
                 partial(self.fetcher.work.close, self.service.close, self._close)

@@ -1,4 +1,4 @@
-"""The calls of :class:`~peer.node.Peer` and its open files, for asyncio."""
+"""The calls of :class:`~peer.peer.Peer` and its open files, for asyncio."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ from typing import Any, BinaryIO
 
 from peer.content.manifest import Manifest
 from peer.fetching.folder_search import FoundFiles
-from peer.files.resume import LocalPieces
-from peer.files.scanned import HashProgress, Scanned
+from peer.files.partials.resume import LocalPieces
+from peer.files.source.scanned import HashProgress, Scanned
 from peer.fleet.pushing.request import Pushed
-from peer.following.follower import Following
+from peer.following.subscription import Following
 from peer.limits import PeerLimits
-from peer.node import Peer
+from peer.peer import Peer
 from peer.progress import Fetched, Progress
 from peer.reading.file_object import VersionFile
 from peer.tasks import Cancel, interrupted_by

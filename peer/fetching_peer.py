@@ -19,8 +19,8 @@ from peer.fetching.fetcher import Fetcher
 from peer.fetching.inner_paths import add_advice
 from peer.fetching.left_partials import clear_left_partials
 from peer.files.missing import NoSuchVersion
-from peer.files.resume import LocalPieces
-from peer.files.scanned import Scanned
+from peer.files.partials.resume import LocalPieces
+from peer.files.source.scanned import Scanned
 from peer.lifetime import OwnParts
 from peer.limits import PeerLimits
 from peer.progress import Fetched, Progress

@@ -24,7 +24,7 @@ import pytest
 from click.testing import CliRunner, Result
 from hypothesis import HealthCheck, given, settings, strategies
 
-from peer.files.hash_cache import ENVIRONMENT
+from peer.files.source.hash_cache import ENVIRONMENT
 from peer.limits import DEFAULT_TUNING
 from tracker_raft.support.system import port_range
 from tracker_raft.testing.plugin import reserve_ports

@@ -95,7 +95,7 @@ EXCEPTIONS = {
         "time.monotonic",
     ),  # the default of a handed-in clock
     ("tracker_raft/client/transport/call.py", "random.getrandbits"),  # numbers a call for logs
-    ("tracker_raft/raft/engine/library.py", "socket.inet_ntop"),  # put back, never called
+    ("tracker_raft/raft/engine/patched_pysyncobj.py", "socket.inet_ntop"),  # put back, never called
 }
 
 
@@ -254,12 +254,12 @@ def test_pure_modules_use_no_clock_socket_task_or_file() -> None:
 
 
 WALL_CLOCK = {
-    "peer/files/written.py": "the age of a file that a kill has left, also after a reboot",
-    "peer/files/leftovers.py": "the age of a probe that a kill has left, also after a reboot",
-    "peer/files/records.py": "the age of the record of a path, also after a reboot",
-    "peer/files/writers.py": "the age of a file's stamps",
-    "peer/following/kept.py": "the age of a kept version, also after a reboot",
-    "peer/transfer/watching/records.py": "the age of the record of a share, also after a reboot",
+    "peer/files/deliveries/delivered_versions.py": "the age of a file that a kill has left, also after a reboot",
+    "peer/files/partials/leftovers.py": "the age of a probe that a kill has left, also after a reboot",
+    "peer/files/deliveries/records.py": "the age of the record of a path, also after a reboot",
+    "peer/files/source/writers.py": "the age of a file's stamps",
+    "peer/following/last_version.py": "the age of a kept version, also after a reboot",
+    "peer/sharing/records.py": "the age of the record of a share, also after a reboot",
     "tracker_raft/support/system/process_start.py": "the start of a process, for earlier releases",
     "peer/fleet/cli/store.py": "how long ago, for people",
     "peer/fleet/agent/guard.py": "the age of a file, also after a restart",
@@ -271,13 +271,13 @@ WALL_CLOCK = {
     "peer/fleet/store/upkeep.py": "the age of verifications, also after a restart",
     "peer/fleet/store/disk.py": "stored files are dated by it",
     "peer/fleet/agent/heartbeat.py": "orders the starts of an agent",
-    "peer/transfer/watching/hashes.py": "it tells which files were too young when they were read",
-    "peer/transfer/watching/watcher.py": "it notes when the first files were read",
-    "peer/transfer/watching/live/beginning.py": "it waits for files that were just written",
-    "peer/transfer/watching/live/reading.py": "it tells which files were too young when read",
-    "peer/files/hash_cache.py": "stamps of files are compared with it",
-    "peer/files/displacing.py": "it tells which files are too young to show a write",
-    "peer/files/store.py": "the stamps of a fetched file are compared with it",
+    "peer/sharing/hashes.py": "it tells which files were too young when they were read",
+    "peer/sharing/watcher.py": "it notes when the first files were read",
+    "peer/sharing/live/beginning.py": "it waits for files that were just written",
+    "peer/sharing/live/reading.py": "it tells which files were too young when read",
+    "peer/files/source/hash_cache.py": "stamps of files are compared with it",
+    "peer/files/deliveries/displacing.py": "it tells which files are too young to show a write",
+    "peer/files/partials/piece_files.py": "the stamps of a fetched file are compared with it",
     "tracker_raft/identity/issuer.py": "from when on a certificate is valid",
     "tracker_raft/identity/credentials.py": "certificates end by it",
     "tracker_raft/client/trust/renewing.py": "certificates begin and end by it",

@@ -160,7 +160,7 @@ def test_the_first_example_loads_little_of_the_other_parts(tmp_path):
     command = [sys.executable, "-c", FIRST_EXAMPLE]
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=True)
     loaded = FILES.keys() & set(done.stdout.split())
-    assert "peer.node" in loaded
+    assert "peer.peer" in loaded
     assert "tracker_raft.protocol.operation_list" not in loaded
     assert len(loaded) <= 350
     assert [

@@ -151,7 +151,7 @@ class Features:
     do those of a halted version."""
 
     reasons = Feature(9)
-    """One table decides what may be deleted (:mod:`tracker_raft.protocol.reasons`), and a
+    """One table decides what may be deleted (:mod:`tracker_raft.protocol.deletion_rules`), and a
     version beyond its retention goes when its last reason ends."""
     requested_trims = Feature(9)
     """The sweep drops versions only after a user has set the retention."""

@@ -29,7 +29,7 @@ from bench.harness.memory import TMPFS
 from bench.harness.waiting import wait_quiet, wait_until
 from peer import Peer
 from peer.content.manifest import content_id
-from peer.files.scan import scan
+from peer.files.source.scan import scan
 from peer.fleet.store.store import ContentStore
 from tracker_raft.client.tracker_client import TrackerClient
 

@@ -20,7 +20,7 @@ from bench.harness.measure import MIB
 from peer import Peer
 from peer.content.manifest import content_id
 from peer.files.removal import remove
-from peer.files.scan import scan
+from peer.files.source.scan import scan
 from peer.fleet.store.local.location import advertised
 from peer.fleet.store.store import ContentStore
 from tracker_raft.protocol.fields import ContentId

@@ -13,7 +13,7 @@ from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.config import MachineLimits
 from tracker_raft.identity import authority
 from tracker_raft.identity.credentials import client_context
-from tracker_raft.identity.join_line import JoinLine
+from tracker_raft.identity.join_token import JoinLine
 from tracker_raft.identity.principal import AccessRole, Principal
 from tracker_raft.protocol.access import Enroll
 from tracker_raft.support.net.raft_port import RAFT_PROTOCOL

@@ -19,8 +19,8 @@ from bench.rivals import torrents
 MEGABYTES, KIB = 300, 1024
 CHAIN = "a bare chain of Python loops"
 WITH_PIECES = """
-import runpy, peer.files.scan
-peer.files.scan.piece_bytes_for = lambda _: {}
+import runpy, peer.files.source.scan
+peer.files.source.scan.piece_bytes_for = lambda _: {}
 runpy.run_module("peer", run_name="__main__")
 """
 """A publisher that cuts a small file as it would cut a large one."""

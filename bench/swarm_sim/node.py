@@ -29,7 +29,7 @@ from peer.transfer.protocol.messages import EXCHANGED_MAX
 from peer.transfer.swarm.decisions import Disconnect, Done, GiveUp, RequestRun, Wait
 from peer.transfer.swarm.held import PASS_S
 from peer.transfer.swarm.known_peers import FRUITLESS_MAX, KnownPeer, KnownPeers
-from peer.transfer.swarm.need import Need
+from peer.transfer.swarm.peers_needed import Need
 from peer.transfer.swarm.peer_selection import Candidate, PeerSelection, layered
 from peer.transfer.swarm.picker import block_pieces
 from peer.transfer.swarm.scheduler import Swarm

@@ -1,5 +1,5 @@
 """The public functions, such as ``share`` and ``fetch``. Each call creates its own
-:class:`~peer.node.Peer`.
+:class:`~peer.peer.Peer`.
 
 All of them also take the settings of that peer: :class:`PeerSettings`.
 
@@ -21,7 +21,7 @@ import peer
 from peer.assembly import PeerParts, follower_for
 from peer.content.manifest import Manifest
 from peer.fetching_peer import parts_of
-from peer.node import Peer
+from peer.peer import Peer
 from peer.progress import Fetched, Progress
 from tracker_raft.client.base import AddressesOrCluster
 from tracker_raft.client.references import Reference, reference_of
@@ -40,7 +40,7 @@ if TYPE_CHECKING:
 
 
 class PeerSettings(TypedDict, total=False):
-    """The keyword arguments that the package's functions pass on to their :class:`~peer.node.Peer`.
+    """The keyword arguments that the package's functions pass on to their :class:`~peer.peer.Peer`.
     Missing values come from ``settings``, else from the environment and ``p2p.toml``."""
 
     trackers: AddressesOrCluster | None

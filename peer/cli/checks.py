@@ -66,7 +66,7 @@ def check_path_names_it(path: Path, name: str | None) -> None:
             "'p2p-cluster publish NAME --origin URL'"
         )
     if name is None:
-        from peer.files.scan import share_name  # only commands that publish need it
+        from peer.files.source.scan import share_name  # only commands that publish need it
 
         try:
             check_new_name(share_name(path))

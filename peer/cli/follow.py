@@ -24,7 +24,7 @@ from peer.cli.options import (
 from peer.cli.status_files import StatusFile, place_of
 from peer.fetching_peer import parts_of
 from peer.files.destination import NewerCopy
-from peer.node import Peer
+from peer.peer import Peer
 from peer.progress import Progress
 from peer.transfer.download.name_watch import check_followed
 from tracker_raft.cli.common import check_no_path, downloads_dir, emit_json, error_text, json_option

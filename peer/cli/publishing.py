@@ -11,9 +11,9 @@ import click
 
 from peer.cli.checks import checked
 from peer.content.file_filter import compile_patterns
-from peer.files.listing import Listing
-from peer.files.offered import list_path
-from peer.files.selection import Selection
+from peer.files.source.listing import Listing
+from peer.files.source.offered import list_path
+from peer.files.source.selection import Selection
 from tracker_raft.cli.common import emit_json
 from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.meta import META_BYTES_MAX, Metadata, meta_of_pairs
@@ -60,7 +60,7 @@ def print_dry_run(
     path: Path, follow_links: bool, selection: Selection | None, as_json: bool
 ) -> None:
     """Print the files that publishing ``path`` would include. The errors are those of
-    :func:`peer.files.offered.list_path`."""
+    :func:`peer.files.source.offered.list_path`."""
     print_listing(list_path(path, follow_links, selection), as_json)
 
 

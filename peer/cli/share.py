@@ -23,14 +23,14 @@ from peer.cli.options import (
 from peer.cli.publishing import meta_option, print_listing, selection_options
 from peer.cli.served import ServedContents, warn_of_only_copies
 from peer.content.file_filter import compile_patterns
-from peer.files.offered import list_path
-from peer.files.scan import share_name
-from peer.files.selection import Selection
-from peer.files.shareable import check_each
-from peer.node import Peer
+from peer.files.source.offered import list_path
+from peer.files.source.scan import share_name
+from peer.files.source.selection import Selection
+from peer.files.source.shareable import check_each
+from peer.peer import Peer
 from peer.transfer.announce.publishing import Shared
 from peer.transfer.announce.sources import WouldEmpty
-from peer.transfer.watching.own_name import NotWatchable, WouldReveal
+from peer.sharing.version_publisher import NotWatchable, WouldReveal
 from tracker_raft.cli.common import (
     emit_json,
     given_path,
@@ -201,8 +201,8 @@ def share(
     if dry_run:
         selection = Selection(include, exclude)
         if watch:
-            from peer.transfer.watching.live.sharing import live_listing  # few commands need them
-            from peer.transfer.watching.watcher import watched_selection
+            from peer.sharing.live.sharing import live_listing  # few commands need them
+            from peer.sharing.watcher import watched_selection
 
             selection = watched_selection(path, selection, is_live=live)
         listing = (live_listing if live else list_path)(path, follow_links, selection)

@@ -1,7 +1,7 @@
 """Turns a caller's request for a name into verified files on this host.
 
 :mod:`peer.transfer` moves the pieces of one content. This package decides which content a name
-means, and whether the network is needed at all. :class:`peer.node.Peer` and the agent both call it.
+means, and whether the network is needed at all. :class:`peer.peer.Peer` and the agent both call it.
 
 Terms
 -----
@@ -16,7 +16,7 @@ The steps of a fetch
 2. It **chooses a source**: the destination itself, the host's store, the agent, or peers. A name
    that is not published yet may be bound to an origin.
 3. It **transfers** the pieces into a partial (:mod:`peer.transfer.download`).
-4. It **verifies** those files of the partial that are in doubt (:mod:`peer.files.touches`).
+4. It **verifies** those files of the partial that are in doubt (:mod:`peer.files.partials.outside_writes`).
 5. It **delivers** the partial under its final name (:mod:`peer.files.final_name`), and serves it if
    the caller seeds.
 
@@ -36,7 +36,7 @@ Modules, in reading order
   :mod:`source_errors` says how sources other than peers fail.
 * :mod:`left_partials` resumes and clears up what the fetches of other versions have left.
 * :mod:`cancelling` turns the ``cancel=`` argument into the token that all steps use, and
-  :mod:`work` ends the calls of a peer that closes.
+  :mod:`running_calls` ends the calls of a peer that closes.
 * :mod:`calls` has what all methods of a peer share: it builds their requests, and lets a close
   end them.
 * :mod:`inner_paths` explains a missing name that is a folder with a path behind it.

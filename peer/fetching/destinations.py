@@ -24,8 +24,8 @@ from peer.content.pieces import HASH_BYTES
 from peer.fetching.resolver import Resolver
 from peer.fetching.sources import Sources
 from peer.files.destination import INTO, Occupied, asked_name, behind_symlink, check_kind, place_for
-from peer.files.hash_cache import CONTENT_BYTES_MIN
-from peer.files.local_copy import LocalCopy
+from peer.files.source.hash_cache import CONTENT_BYTES_MIN
+from peer.files.deliveries.local_copy import LocalCopy
 from peer.progress import Fetched
 from peer.transfer.download.request import FetchRequest, Resolved, ResolvedRequest
 from tracker_raft.errors import BadRequest, P2PError
@@ -34,8 +34,8 @@ from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 if TYPE_CHECKING:
-    from peer.files.ownership import Ownership
-    from peer.files.written import WrittenVersions
+    from peer.files.deliveries.ownership import Ownership
+    from peer.files.deliveries.delivered_versions import WrittenVersions
 
 FRAME_BYTES_MAX: Final = 128
 """The most bytes that the manifest of a single file has besides its hashes."""
@@ -121,7 +121,7 @@ class Destinations:
         is_stored = request.link or request.will_move or options.local is not None
         if (options.update or is_large or options.live is not None) and not is_stored:
             with LATE_IMPORT:
-                from peer.files.inventory import Inventory
+                from peer.files.deliveries.inventory import Inventory
             manifests = None if options.owned is None else options.owned.written.manifests
             name = "" if record is None else record.name
             inventory = Inventory(place, verify=request.verify, manifests=manifests, name=name)
@@ -137,8 +137,8 @@ class Destinations:
         if not request.follows and kind_of(request.record) is Kind.FILE:
             return None
         with LATE_IMPORT:
-            from peer.files.ownership import Ownership
-            from peer.files.written import WrittenVersions
+            from peer.files.deliveries.ownership import Ownership
+            from peer.files.deliveries.delivered_versions import WrittenVersions
         written = self.written(place, name) if request.follows else WrittenVersions(place, name)
         if request.options.update and not request.follows:  # a subscriber's record is loaded
             written.load()
@@ -165,7 +165,7 @@ class Destinations:
         """Return the record about ``place`` that this peer's subscribers of ``name`` share."""
         if (written := self._followed.get((place, name))) is None:
             with LATE_IMPORT:
-                from peer.files.written import WrittenVersions
+                from peer.files.deliveries.delivered_versions import WrittenVersions
             written = self._followed.setdefault((place, name), WrittenVersions(place, name))
         written.load()
         return written

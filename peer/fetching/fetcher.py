@@ -1,7 +1,7 @@
 """Takes one fetch from a name to its destination: it resolves the name, chooses a source, runs the
 transfer and delivers the files. :mod:`peer.fetching` describes these steps.
 
-:class:`peer.node.Peer` and the agent both build a request and hand it to the :class:`Fetcher`. The
+:class:`peer.peer.Peer` and the agent both build a request and hand it to the :class:`Fetcher`. The
 fetcher also deals with other processes that write to the same destination, and with a partial that
 somebody changed during the transfer.
 """
@@ -24,13 +24,13 @@ from peer.fetching.moving_on import moving_on
 from peer.fetching.resolver import Resolver
 from peer.fetching.seeds import Seeds
 from peer.fetching.sources import NO_LINK, Sources
-from peer.fetching.work import Work
+from peer.fetching.running_calls import Work
 from peer.files.destination import NewerCopy, Occupied
-from peer.files.leftovers import Relay, lack_of_room
-from peer.files.local_copy import LocalCopy
+from peer.files.partials.leftovers import Relay, lack_of_room
+from peer.files.deliveries.local_copy import LocalCopy
 from peer.files.missing import NoSuchVersion
-from peer.files.partial import BeingFetched, PartialChanged
-from peer.files.scanned import Scanned
+from peer.files.partials.partial import BeingFetched, PartialChanged
+from peer.files.source.scanned import Scanned
 from peer.progress import Fetched, with_seeding
 from peer.transfer.download.downloader import Cancelled, NoSource
 from peer.transfer.download.request import FetchRequest, Resolved, ResolvedRequest
@@ -45,7 +45,7 @@ from tracker_raft.support.system.late_imports import LATE_IMPORT
 if TYPE_CHECKING:
     from peer.fetching.newer_copies import Setback
     from peer.fetching.updating import Updating
-    from peer.files.live import Live
+    from peer.files.live_fetch import Live
 
 T = TypeVar("T")
 
@@ -57,7 +57,7 @@ _log = logging.getLogger(__name__)
 
 
 class Fetcher:
-    """Runs the fetches of one peer. Any thread may call the methods, which :class:`~peer.node.Peer`
+    """Runs the fetches of one peer. Any thread may call the methods, which :class:`~peer.peer.Peer`
     documents."""
 
     def __init__(self, resolver: Resolver, sources: Sources) -> None:

@@ -9,12 +9,12 @@ from pathlib import Path
 
 from peer.content.manifest import Manifest
 from peer.files.destination import exists, is_vacant, part_path
-from peer.files.known_files import KnownFiles
-from peer.files.listing import SourceFile
-from peer.files.live import Live
-from peer.files.scan import Scanned
+from peer.files.deliveries.known_files import KnownFiles
+from peer.files.source.listing import SourceFile
+from peer.files.live_fetch import Live
+from peer.files.source.scan import Scanned
 from peer.files.volume import volume_at
-from peer.files.written import WrittenVersions
+from peer.files.deliveries.delivered_versions import WrittenVersions
 from peer.progress import Fetched
 from peer.transfer.download.request import ResolvedRequest
 from tracker_raft.errors import LocalError

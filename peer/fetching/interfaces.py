@@ -16,9 +16,9 @@ from peer.transfer.download.downloader import FallbackSource
 if TYPE_CHECKING:
     from peer.content.manifest import Manifest
     from peer.fetching.fetcher import Fetcher
-    from peer.files.local_copy import LocalCopy
-    from peer.files.scan import Scanned
-    from peer.files.store import PieceFiles
+    from peer.files.deliveries.local_copy import LocalCopy
+    from peer.files.source.scan import Scanned
+    from peer.files.partials.piece_files import PieceFiles
     from peer.progress import Fetched
     from peer.transfer.download.downloader import Download
     from peer.transfer.download.interfaces import FindPeers, PieceSource
@@ -121,7 +121,7 @@ class HostSource(Protocol):
         """Return whether a modification time has the mark that a store gives its files."""
 
     def path(self, request: ResolvedRequest, timeout_s: float) -> Path:
-        """Return the path of a version in the store, as :meth:`peer.node.Peer.path` does."""
+        """Return the path of a version in the store, as :meth:`peer.peer.Peer.path` does."""
 
     def has_halted(self, reference: str, record: FileRecord, deadline: Deadline) -> bool:
         """Return whether hosts have stopped switching ``reference`` to this version, which takes it

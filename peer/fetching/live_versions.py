@@ -11,7 +11,7 @@ from typing import Final
 
 from peer.content.paths import is_within, topmost
 from peer.files.destination import NoSpace
-from peer.files.live import NO_ROOM, Live
+from peer.files.live_fetch import NO_ROOM, Live
 from peer.progress import Fetched
 from peer.trackers import Trackers
 from peer.transfer.download.downloader import NoSource

@@ -9,7 +9,7 @@ Rules
   error names the newer version.
 * A fetch that receives data stays with its version. So does one whose successor nobody serves.
 * The successor is resolved and verified like any version, and fetched from the start of the steps.
-  It takes over the partial (:class:`peer.files.leftovers.Relay`).
+  It takes over the partial (:class:`peer.files.partials.leftovers.Relay`).
 * A fetch moves on any number of times while that brings it closer to its end (:class:`Headway`).
 * A fetch that has begun to deliver its version does not move on.
 """

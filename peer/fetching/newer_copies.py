@@ -30,8 +30,8 @@ if TYPE_CHECKING:
     from peer.content.manifest import Manifest
     from peer.fetching.resolver import Resolver
     from peer.fetching.sources import Sources
-    from peer.files.local_copy import LocalCopy
-    from peer.files.ownership import Ownership
+    from peer.files.deliveries.local_copy import LocalCopy
+    from peer.files.deliveries.ownership import Ownership
     from peer.transfer.download.request import FetchRequest, ResolvedRequest
     from tracker_raft.client.trust.decision import Known
 

@@ -362,7 +362,7 @@ class Resolver:
         until_s: float | None = None,
     ) -> FileRecord:
         """Verify and return ``record``, or a newer one if the name has moved on meanwhile. See
-        :meth:`peer.node.Peer.verified`."""
+        :meth:`peer.peer.Peer.verified`."""
         for _ in range(REPLACED_MAX):
             try:
                 self.verify(record, asked, signed_by)

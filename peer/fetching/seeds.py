@@ -12,7 +12,7 @@ from functools import partial
 from pathlib import Path
 from weakref import WeakValueDictionary
 
-from peer.files.scanned import Scanned
+from peer.files.source.scanned import Scanned
 from peer.progress import Seeding
 from peer.transfer.announce.service import SharingService
 from peer.transfer.download.request import ResolvedRequest

@@ -12,11 +12,11 @@ from typing import TYPE_CHECKING
 from msgspec import Struct
 
 from peer.content.manifest import Manifest
-from peer.files.shared_files import SharedFiles
+from peer.files.source.shared_files import SharedFiles
 from peer.limits import PeerLimits
 from peer.support.counters import FetchCounters
 from peer.trackers import Trackers
-from peer.transfer.announce.place import local_address
+from peer.transfer.announce.listen_address import local_address
 from peer.transfer.announce.service import SharingService
 from peer.transfer.announce.tracker_location import TrackerLocation
 from peer.transfer.announce.trackers import PeerFinder, may_read

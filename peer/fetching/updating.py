@@ -1,6 +1,6 @@
 """Applies the rule for folders to one update, and finds a version that is in place already.
 
-:mod:`peer.files.folder_rule` has the rule. This module answers its questions about the versions.
+:mod:`peer.files.deliveries.folder_rule` has the rule. This module answers its questions about the versions.
 """
 
 from __future__ import annotations
@@ -16,15 +16,15 @@ from peer.content.paths import paths_of, topmost
 from peer.fetching.followed import among_others, with_edits
 from peer.fetching.sources import Sources
 from peer.files.destination import Occupied, check_destination, explained
-from peer.files.folder_rule import FolderRule
-from peer.files.hash_cache import size_in
-from peer.files.keeping import clear_killed_switch, finish_killed_merge
-from peer.files.leftovers import written_stamp
-from peer.files.local_copy import LocalCopy
-from peer.files.ownership import Ownership
-from peer.files.records import note_shared
-from peer.files.scanned import Scanned
-from peer.files.survey import Survey
+from peer.files.deliveries.folder_rule import FolderRule
+from peer.files.source.hash_cache import size_in
+from peer.files.deliveries.keep_user_edits import clear_killed_switch, finish_killed_merge
+from peer.files.partials.leftovers import written_stamp
+from peer.files.deliveries.local_copy import LocalCopy
+from peer.files.deliveries.ownership import Ownership
+from peer.files.deliveries.records import note_shared
+from peer.files.source.scanned import Scanned
+from peer.files.deliveries.survey import Survey
 from peer.progress import Fetched
 from peer.transfer.download.downloader import Cancelled
 from peer.transfer.download.request import ResolvedRequest
@@ -36,7 +36,7 @@ ASK_S: Final = 2.0
 
 
 class ListedVersions:
-    """Implements :class:`peer.files.folder_rule.Versions` for ``request``, which fetches ``name``.
+    """Implements :class:`peer.files.deliveries.folder_rule.Versions` for ``request``, which fetches ``name``.
     ``wanted`` is its manifest, if the caller has that."""
 
     def __init__(
@@ -64,7 +64,7 @@ class ListedVersions:
     def _mark_if_watched(self) -> None:
         """Release 0.10.0 marked no path, but it recorded those of watched shares."""
         with LATE_IMPORT:
-            from peer.transfer.watching.records import watched_paths
+            from peer.sharing.records import watched_paths
         if os.path.realpath(self._request.destination) in watched_paths(self._name):
             note_shared(self._request.destination)
 

@@ -9,7 +9,7 @@ from typing import Unpack
 
 from peer.api import PeerSettings, with_peer_settings
 from peer.fleet.pushing.request import Pushed, PushRequest, default_name, path_of
-from peer.node import Peer
+from peer.peer import Peer
 from tracker_raft.client.references import Reference, reference_of
 from tracker_raft.fleet.client.calls.copies import VersionCopies
 from tracker_raft.protocol.meta import Meta

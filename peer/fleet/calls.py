@@ -1,4 +1,4 @@
-"""The methods of :class:`~peer.node.Peer` that need agents or a store."""
+"""The methods of :class:`~peer.peer.Peer` that need agents or a store."""
 
 from __future__ import annotations
 
@@ -124,7 +124,7 @@ class FleetCalls(FetchingPeer):
             ...     one.push("model.bin", "models/c", tag="stable", meta={"step": 120})
         """
         with LATE_IMPORT:
-            from peer.files.selection import Selection
+            from peer.files.source.selection import Selection
             from peer.fleet.pushing import Push, PushRequest  # most programs push nothing
             from peer.fleet.pushing.pushing_peer import PushingPeer
             from peer.fleet.pushing.request import default_name, path_of

@@ -15,7 +15,7 @@ STAGED_MAX: Final = 32
 
 
 class KeptNames:
-    """Implements :class:`peer.transfer.watching.own_name.Keepers`, which documents the methods."""
+    """Implements :class:`peer.sharing.version_publisher.Keepers`, which documents the methods."""
 
     def __init__(self, client: TrackerClient) -> None:
         self._client = client

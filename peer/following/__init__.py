@@ -6,16 +6,16 @@ ends it. It replaces its destination when the program asks for the next version.
 
 Modules, in reading order
 -------------------------
-* :mod:`follower` is the iterator that programs get, :mod:`start` builds it, and :mod:`options`
+* :mod:`subscription` is the iterator that programs get, :mod:`start` builds it, and :mod:`options`
   holds their arguments.
 * :mod:`fetch_plan` decides which version of the trackers is fetched, and is pure. :mod:`versions`
-  carries that out with :mod:`looks`, and :mod:`lasting` starts it again after an outage.
+  carries that out with :mod:`name_lookups`, and :mod:`outages` starts it again after an outage.
 * :mod:`catching_up` decides when a fetch is given up, and :mod:`superseded` asks for the facts.
-  :mod:`lagging` has the rules for a slow follower, which agents obey too.
+  :mod:`version_choice` has the rules for a slow follower, which agents obey too.
 * :mod:`replaced` is the destination that each version replaces.
-* :mod:`offer` decides whether a live version is served from there, and :mod:`serving` does so.
-  :mod:`unedited` knows which of its pieces are left.
-* :mod:`kept` records the version with which a restart begins.
+* :mod:`serve_policy` decides whether a live version is served from there, and :mod:`serving` does so.
+  :mod:`intact_pieces` knows which of its pieces are left.
+* :mod:`last_version` records the version with which a restart begins.
 * :mod:`blocking` has :func:`follow`, which the command runs in its own thread.
 """
 

@@ -8,7 +8,7 @@ from collections.abc import Callable, Generator, Sequence
 from contextlib import closing
 
 from peer.fetching.cancelling import cancellable
-from peer.following.lasting import Lasting
+from peer.following.outages import Lasting
 from peer.following.options import FollowingPeer, FollowOptions
 from peer.following.replaced import ReplacedInPlace
 from peer.following.start import checked_for
@@ -54,7 +54,7 @@ def follow(
     ``on_version`` gets each record before its version is yielded.
     ``on_withdrawn`` is called when a version served by ``seed`` is withdrawn, but not replaced.
     ``stall_timeout_s`` is for each fetch, ``deadline_s`` for silence of all trackers. Without
-    it, only the first start needs an answer (:mod:`peer.following.lasting`).
+    it, only the first start needs an answer (:mod:`peer.following.outages`).
     ``after`` is the last version of an earlier run, which this run does not repeat.
     ``serve_live`` serves the unedited files of a live version, where a fetch may serve. Unlike
     ``seed``, it raises nothing, and does not change how a version is fetched.

@@ -3,7 +3,7 @@
 Rules
 -----
 * A version that was taken back is given up at once, and never delivered.
-* Otherwise it catches up by the rules of :mod:`peer.following.lagging`.
+* Otherwise it catches up by the rules of :mod:`peer.following.version_choice`.
 * A fetch is hopeless if it receives nothing for one patience
   (:mod:`tracker_raft.support.lateness`). The follower waits twice as long after each such
   fetch, so a link that is merely slow gets the time that it needs.
@@ -17,7 +17,7 @@ from collections import deque
 from collections.abc import Container, Iterable
 from typing import Final
 
-from peer.following.lagging import Course, Seen, next_course
+from peer.following.version_choice import Course, Seen, next_course
 from tracker_raft.protocol.changes import REMOVED, VERSION_REMOVED, Change
 from tracker_raft.protocol.fields import split_reference
 from tracker_raft.protocol.records import FileRecord

@@ -19,7 +19,7 @@ LOG: Final = always_heard(logging.getLogger("peer.following"))
 
 
 class FollowingPeer(Protocol):
-    """The parts of a :class:`~peer.node.Peer` that a follower uses."""
+    """The parts of a :class:`~peer.peer.Peer` that a follower uses."""
 
     @property
     def fetcher(self) -> Fetcher: ...

@@ -10,11 +10,11 @@ from peer.content.manifest import Manifest
 from peer.fetching.destinations import name_of
 from peer.fetching.fetcher import Fetcher
 from peer.files.destination import place_for
-from peer.files.leftovers import remove_leftovers
+from peer.files.partials.leftovers import remove_leftovers
 from peer.files.mounts import KnownMount
-from peer.files.records import note_destination, record_directory
-from peer.following.kept import KeptFile, KeptVersion, key_of
-from peer.following.offer import Offer
+from peer.files.deliveries.records import note_destination, record_directory
+from peer.following.last_version import KeptFile, KeptVersion, key_of
+from peer.following.serve_policy import Offer
 from peer.following.options import LOG, FollowOptions
 from peer.progress import Fetched
 from peer.tasks import Cancel

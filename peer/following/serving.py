@@ -23,10 +23,10 @@ from typing import Final, NamedTuple
 from peer.content.manifest import Manifest
 from peer.content.pieces import Span
 from peer.content.ranges import Ranges
-from peer.files.scan import Scanned
-from peer.files.shared_files import LosingFiles
+from peer.files.source.scan import Scanned
+from peer.files.source.shared_files import LosingFiles
 from peer.following.options import LOG
-from peer.following.unedited import Unedited
+from peer.following.intact_pieces import Unedited
 from peer.support.boundary import BOUNDARY
 from peer.tasks import Scope
 from peer.transfer.announce.service import SharingService

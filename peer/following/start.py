@@ -12,8 +12,8 @@ from typing import Any, TypeVar
 
 from peer.fetching.cancelling import cancellable
 from peer.fetching.fetcher import Fetcher
-from peer.following.follower import Following, Handover, following
-from peer.following.lasting import Lasting
+from peer.following.subscription import Following, Handover, following
+from peer.following.outages import Lasting
 from peer.following.options import LOG, FollowingPeer, FollowOptions
 from peer.following.replaced import ReplacedInPlace
 from peer.progress import Fetched

@@ -13,11 +13,11 @@ from peer.fetching.followed import lacks_entries
 from peer.fetching.live_versions import incomplete
 from peer.fetching.source_errors import SourceFailed
 from peer.files.destination import NewerCopy
-from peer.files.leftovers import Relay, lack_of_room
+from peer.files.partials.leftovers import Relay, lack_of_room
 from peer.following import fetch_plan
 from peer.following.catching_up import Pace
 from peer.following.fetch_plan import Action, Meaning, State
-from peer.following.looks import Looks, after_first
+from peer.following.name_lookups import Looks, after_first
 from peer.following.options import FollowingPeer, FollowOptions
 from peer.following.superseded import CancelWhenSuperseded
 from peer.progress import Fetched
@@ -44,7 +44,7 @@ class Failure(NamedTuple):
 
 class Versions:
     """One run of a follower, which ends with ``stop`` or with an error. ``on_heard``: see
-    :class:`~peer.following.looks.Looks`."""
+    :class:`~peer.following.name_lookups.Looks`."""
 
     def __init__(
         self,

@@ -40,7 +40,7 @@ from peer.gateways.oci.options import OciOptions
 from peer.gateways.reader import AgentReader
 from peer.gateways.s3.gateway import S3Gateway
 from peer.gateways.s3.options import S3Options
-from peer.node import Peer
+from peer.peer import Peer
 from peer.support.http_thread import HttpThread
 from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.fleet.switch_settings import (

@@ -8,7 +8,7 @@ from typing import Unpack
 from peer.api import PeerSettings, with_peer_settings
 from peer.fleet.pushing.pushing_peer import PushingPeer
 from peer.fleet.pushing.request import PushRequest
-from peer.node import Peer
+from peer.peer import Peer
 from peer.origins.pushing.urls import PublishedArtifact as PublishedArtifact
 from peer.origins.pushing.urls import UrlPublication
 from tracker_raft.client.transport.deadline import Deadline

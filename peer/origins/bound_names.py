@@ -24,8 +24,8 @@ from peer.fetching.fetcher import Fetcher
 from peer.fetching.sources import Sources
 from peer.fetching.updating import Updating
 from peer.files.destination import behind_symlink, place_for
-from peer.files.local_copy import LocalCopy
-from peer.files.ownership import Ownership
+from peer.files.deliveries.local_copy import LocalCopy
+from peer.files.deliveries.ownership import Ownership
 from peer.fleet.fetching.source import AgentAndStore
 from peer.origins.known import KnownOrigins
 from peer.transfer.download.downloader import Cancelled, Download, DownloadOptions

@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Iterator
 
-from peer.files.store import PieceFiles
+from peer.files.partials.piece_files import PieceFiles
 from peer.origins.draft import digest_bytes, matches_digest
 from peer.origins.files import OriginError
 from peer.support.file_buffer import file_buffer

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from peer.content.manifest import Manifest, content_id
-from peer.files.scan import Scanned
+from peer.files.source.scan import Scanned
 from peer.origins.checking import new_hashes
 from peer.origins.draft import Draft, digest_bytes, matches_digest
 from peer.trackers import Trackers

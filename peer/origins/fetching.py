@@ -1,6 +1,6 @@
 """Fetches a name that is bound to an origin and not published yet.
 
-The caller has an ordinary :class:`~peer.node.Peer`; :class:`BoundFetch` needs only
+The caller has an ordinary :class:`~peer.peer.Peer`; :class:`BoundFetch` needs only
 :class:`DownloadStarter` of it. One after the other:
 
 1. The first peer describes the origin: it lists the files and gives the trackers the draft
@@ -32,10 +32,10 @@ from msgspec import Struct
 
 from peer.content.manifest import Kind, Manifest, content_id
 from peer.files.destination import is_vacant
-from peer.files.local_copy import LocalCopy
-from peer.files.partial import BeingFetched, remove_left
-from peer.files.scan import Scanned
-from peer.files.store import PieceFiles
+from peer.files.deliveries.local_copy import LocalCopy
+from peer.files.partials.partial import BeingFetched, remove_left
+from peer.files.source.scan import Scanned
+from peer.files.partials.piece_files import PieceFiles
 from peer.origins.attempts import despite_changes
 from peer.origins.claims import LISTING_S, ClaimHolder
 from peer.origins.draft import as_drafted, check_size, draft_of, listing_id, part_pieces_for

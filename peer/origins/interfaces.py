@@ -6,7 +6,7 @@ from typing import Protocol
 
 from peer.content.pieces import Span
 from peer.content.ranges import Ranges
-from peer.files.store import PieceFiles
+from peer.files.partials.piece_files import PieceFiles
 from peer.support.throttle import Throttle
 from tracker_raft.errors import P2PError
 

@@ -17,7 +17,7 @@ from msgspec import Struct
 
 from peer.content.manifest import Manifest, content_id
 from peer.content.pieces import Span
-from peer.files.shared_files import Content
+from peer.files.source.shared_files import Content
 from peer.support.boundary import BOUNDARY
 from peer.tasks import Loop, Scope
 from peer.trackers import Trackers

@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 
 from peer.content.manifest import content_id
-from peer.files.scan import Scanned
+from peer.files.source.scan import Scanned
 from peer.origins.fetching import Read
 from peer.origins.lingering import Lingering
 from peer.trackers import Trackers

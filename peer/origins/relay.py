@@ -17,7 +17,7 @@ from typing import Final
 
 from peer.content.manifest import Manifest, content_id
 from peer.content.pieces import Span
-from peer.files.shared_files import Unstored
+from peer.files.source.shared_files import Unstored
 from peer.origins.address import KeptAddress
 from peer.origins.files import Origin, OriginChanged, OriginError, OriginFile
 from peer.origins.spool import Spool
@@ -49,7 +49,7 @@ class SetAside:
 
 
 class Relay(Unstored):
-    """The :class:`~peer.files.shared_files.Content` of ``manifest``, whose ``files`` are at the
+    """The :class:`~peer.files.source.shared_files.Content` of ``manifest``, whose ``files`` are at the
     origin of ``reader``. Any thread may use it until :meth:`close`."""
 
     complete = True

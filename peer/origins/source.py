@@ -23,7 +23,7 @@ from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 if TYPE_CHECKING:
     from peer.fetching.fetcher import Fetcher
-    from peer.files.scan import Scanned
+    from peer.files.source.scan import Scanned
     from peer.fleet.fetching.source import AgentAndStore
     from peer.origins.fetching import Read
     from peer.origins.last_resort import LastResort

@@ -21,7 +21,7 @@ from msgspec import Struct
 
 from peer.content.manifest import Manifest, content_id
 from peer.content.pieces import Span
-from peer.files.store import PieceFiles
+from peer.files.partials.piece_files import PieceFiles
 from peer.origins.checking import new_hashes
 from peer.origins.draft import Draft, draft_of
 from peer.origins.files import Interrupted, Origin, OriginError, OriginFile, Pause, read_all

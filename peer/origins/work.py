@@ -19,7 +19,7 @@ from itertools import islice
 from typing import Final
 
 from peer.content.manifest import Manifest
-from peer.files.store import PieceFiles
+from peer.files.partials.piece_files import PieceFiles
 from peer.origins.address import KeptAddress
 from peer.origins.checking import check_expected, damaged_file, digests_of
 from peer.origins.claims import LISTING_S, ClaimHolder

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Protocol
 
-from peer.files.scan import Scanned, SourceFile
+from peer.files.source.scan import Scanned, SourceFile
 from peer.progress import Fetched
 from peer.reading.checked_file import PublishedFile
 from peer.reading.file_object import SeekableFile, VersionFile

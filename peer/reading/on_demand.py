@@ -18,7 +18,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from peer.files.partial import PartialChanged
+from peer.files.partials.partial import PartialChanged
 from peer.reading.file import FileSource, linger_s
 from peer.reading.pieces import Pieces
 from peer.support.scratch import remove_abandoned, scratch_directory

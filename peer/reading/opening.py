@@ -42,7 +42,7 @@ class Opener:
 
     def open(self, request: ResolvedRequest, path: str, *, on_demand: bool) -> VersionFile:
         """Open the file ``path`` of the resolved version for reading. See
-        :meth:`peer.node.Peer.open`."""
+        :meth:`peer.peer.Peer.open`."""
         try:
             file = self._open(request, path, on_demand)
         except (NothingSelected, NotFound) as error:

@@ -26,7 +26,7 @@ from msgspec import Struct
 from peer.content.file_filter import select_files
 from peer.content.manifest import Manifest
 from peer.fetching.fetcher import Fetcher
-from peer.files.scan import SourceFile
+from peer.files.source.scan import SourceFile
 from peer.reading.checked_file import PublishedFile, repair
 from peer.reading.file import FileSource, VerifiedFile
 from peer.reading.index import Index

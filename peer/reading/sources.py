@@ -8,7 +8,7 @@ from concurrent.futures import Future
 from contextlib import suppress
 from typing import Any
 
-from peer.files.scan import SourceFile
+from peer.files.source.scan import SourceFile
 from peer.reading.checked_file import PublishedFile, StoredPieces
 from peer.reading.file import FileSource
 from peer.reading.pieces import Pieces

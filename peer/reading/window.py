@@ -15,7 +15,7 @@ from typing import Final
 from peer.content.manifest import Manifest
 from peer.fetching.sources import Sources
 from peer.files.destination import free_bytes
-from peer.files.store import PieceFiles
+from peer.files.partials.piece_files import PieceFiles
 from peer.reading.file import FileSource, VerifiedFile
 from peer.reading.file_object import FileObject
 from peer.reading.pieces import Pieces

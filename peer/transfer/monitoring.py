@@ -11,11 +11,11 @@ from typing import Final
 
 from msgspec import Struct
 
-from peer.files.hash_cache import LOOKUPS
+from peer.files.source.hash_cache import LOOKUPS
 from peer.support.counters import DownloadCounts, FetchCounters
 from peer.support.http_thread import HttpThread
 from peer.tasks import Scope
-from peer.transfer.announce.place import parse_bind
+from peer.transfer.announce.listen_address import parse_bind
 from peer.transfer.announce.service import SharingService
 from tracker_raft.admin.monitoring import health
 from tracker_raft.config import Address, is_loopback

@@ -15,7 +15,7 @@ from pathlib import Path
 from unittest.mock import patch
 
 from peer import Peer, PeerLimits, Progress
-from peer.files.scan import SourceFile
+from peer.files.source.scan import SourceFile
 from peer.limits import DEFAULT_TUNING
 from peer.transfer.swarm.scheduler import Swarm
 from tracker_raft.errors import P2PError

@@ -21,7 +21,7 @@ from tracker_raft import Cluster, TrackerClient
 from tracker_raft.client.trust.joining import join_cluster
 from tracker_raft.errors import Conflict, Forbidden
 from tracker_raft.identity.credentials import DIRECTORY, Credentials
-from tracker_raft.identity.join_line import JoinLine
+from tracker_raft.identity.join_token import JoinLine
 from tracker_raft.testing import Workload
 from tracker_raft.testing.nemeses import READY_S
 from tracker_raft.versions import NEWEST
@@ -78,7 +78,7 @@ def test_an_upgraded_cluster_gets_an_identity_under_load(
 ) -> None:
     """Broken: a cluster of the release before can only get an identity by a new start, or clients
     notice that it does."""
-    monkeypatch.setattr("tracker_raft.client.calls.introduction.SETTLES_S", READY_S)
+    monkeypatch.setattr("tracker_raft.client.calls.enable_identity.SETTLES_S", READY_S)
     monkeypatch.setenv("P2P_IDENTITY", "none")
     with machines(tmp_path) as there:
         cluster = there.cluster

@@ -13,7 +13,7 @@ from tracker_raft import Cluster, RotateMode, TrackerClient
 from tracker_raft.client.trust.joining import join_cluster
 from tracker_raft.identity import credentials
 from tracker_raft.identity.credentials import Credentials
-from tracker_raft.identity.join_line import JoinLine
+from tracker_raft.identity.join_token import JoinLine
 from tracker_raft.testing import Workload
 from tracker_raft.testing.nemeses import READY_S
 

@@ -9,8 +9,8 @@ from releases import PREVIOUS, Release
 from waiting import LIMIT_S, wait_until
 
 import peer
-from peer.files.changing_files import ChangingFiles
-from peer.transfer.watching import settling
+from peer.files.source.changing_files import ChangingFiles
+from peer.sharing import settling
 
 pytestmark = [pytest.mark.full, pytest.mark.tracker_cluster(nodes=1)]
 PIECE = 512 * 1024

@@ -20,7 +20,8 @@ from tracker_raft.raft.dispatch import Dispatcher
 from tracker_raft.raft.election import driver, timeout, transfer
 from tracker_raft.raft.election.policy import Elections
 from tracker_raft.raft.election.timeout import ElectionTimeout
-from tracker_raft.raft.engine import fast_path, filters
+from tracker_raft.raft.engine import replication
+from tracker_raft.raft.engine import filters
 from tracker_raft.raft.log import records, segments
 from tracker_raft.raft.log.journal import SEGMENT_BYTES
 from tracker_raft.raft.log.segments import SegmentFiles
@@ -32,7 +33,10 @@ from tracker_raft.raft.reconfiguration.leader import Reconfiguration
 from tracker_raft.raft.snapshot.manager import SnapshotManager
 from tracker_raft.raft.startup.stored_members import StoredMembers
 from tracker_raft.raft.transport.append_epochs import AppendEpochs
-from tracker_raft.server import backups, owners, requests, watches
+from tracker_raft.server import backups
+from tracker_raft.server import session_owners
+from tracker_raft.server import requests
+from tracker_raft.server import watches
 from tracker_raft.support.net import sockets
 from tracker_raft.support.net.budgets import Budget, SessionShares
 from tracker_raft.support.output.rare_log import RareLog
@@ -403,7 +407,7 @@ RECORD: dict[str, dict[str, Defect]] = {
             "2026-12-01",
             ATTACK,
             ByTest(
-                never(owners, "_judge"),
+                never(session_owners, "_judge"),
                 "integration/tracker_raft/server/test_session_secrets.py::"
                 "test_a_session_with_a_secret_is_used_only_by_who_shows_it",
                 r'stolen\["error"\] == "session_expired"',
@@ -773,7 +777,7 @@ RECORD: dict[str, dict[str, Defect]] = {
             "2026-11-22",
             UNKNOWN,
             ByTest(
-                instead(fast_path, "APPLY_BYTES_MAX", 2**60),
+                instead(replication, "APPLY_BYTES_MAX", 2**60),
                 f"{RAFT}engine/test_engine.py::test_a_long_log_is_applied_in_slices",
                 r"assert \(10 - 0\) <= 4",
             ),

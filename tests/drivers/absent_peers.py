@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 
 from peer import Peer
-from peer.node import fetcher_of
+from peer.peer import fetcher_of
 from tracker_raft.protocol.records import PeerRecord
 
 HOUR_S = 3600

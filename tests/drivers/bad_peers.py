@@ -10,7 +10,7 @@ from typing import Any
 from peer_world import PIECE
 
 from peer.content.manifest import content_id
-from peer.files.scan import scan
+from peer.files.source.scan import scan
 from peer.transfer.protocol import messages
 from peer.transfer.protocol.messages import GetManifest, Have, Hello
 from tracker_raft.protocol import wire

@@ -4,7 +4,7 @@ import errno
 import os
 from collections import Counter
 
-from peer.files.partial import Partial
+from peer.files.partials.partial import Partial
 from tracker_raft.support.system import syscalls
 
 WRITES = [(syscalls, "rename_with_flags")] + [

@@ -216,7 +216,7 @@ def import_checkout():
     for name in (
         "tracker_raft.node.tracker",
         "peer.fleet.agent.agent",
-        "peer.node",
+        "peer.peer",
         "rich.table",
         "urllib3",
     ):

@@ -23,7 +23,7 @@ from tracker_raft.errors import (
 from tracker_raft.identity import authority, credentials
 from tracker_raft.identity.credentials import Credentials
 from tracker_raft.identity.issuer import Issuer
-from tracker_raft.identity.join_line import JoinLine
+from tracker_raft.identity.join_token import JoinLine
 from tracker_raft.identity.principal import AccessRole
 from tracker_raft.protocol.trackers import ReadLog
 

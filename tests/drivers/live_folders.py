@@ -11,11 +11,12 @@ from store_driver import PIECE
 
 from peer import Peer
 from peer.fetching import live_versions
-from peer.files import live
-from peer.files.changing_files import ChangingFiles
-from peer.files.exclusions import Exclusions
-from peer.files.scan import SourceFile, scan
-from peer.following import looks, versions
+from peer.files import live_fetch
+from peer.files.source.changing_files import ChangingFiles
+from peer.files.source.exclusions import Exclusions
+from peer.files.source.scan import SourceFile, scan
+from peer.following import name_lookups
+from peer.following import versions
 from peer.transfer.download import downloader
 from peer.transfer.download.request import DownloadOptions, FetchRequest
 from tracker_raft.client.calls.publishing import publish_after
@@ -74,9 +75,9 @@ class Lab:
 def lab_in(top, trackers=None):
     """A lab in which nobody waits for long."""
     with pytest.MonkeyPatch.context() as patch, small_pieces(), ExitStack() as ends:
-        patch.setattr(live, "SURE_S", 0.0)
+        patch.setattr(live_fetch, "SURE_S", 0.0)
         patch.setattr(live_versions, "WAIT_PART", 0.0)
         patch.setattr(downloader, "TICK_S", 0.01)
-        patch.setattr(looks, "RETRY_S", 0.01)
+        patch.setattr(name_lookups, "RETRY_S", 0.01)
         patch.setattr(versions, "DELETED_S", (0.01, 0))
         yield Lab(top, ends, trackers or MachineClient())

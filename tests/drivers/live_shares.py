@@ -11,8 +11,8 @@ from reports import all_reported
 
 import peer
 from peer.tasks import directory_watch, path_events
-from peer.transfer.watching import records, versions, watcher
-from peer.transfer.watching.live import beginning, reading, sharing
+from peer.sharing import records, versions, watcher
+from peer.sharing.live import beginning, reading, sharing
 from tracker_raft.errors import Unavailable
 
 NAME = "docs"

@@ -23,7 +23,7 @@ from typing import Any
 from ports import free_pair
 from waiting import LIMIT_S
 
-from peer.files.hash_cache import ENVIRONMENT
+from peer.files.source.hash_cache import ENVIRONMENT
 from tracker_raft import NotFound, TrackerClient
 from tracker_raft.config import MIB, PROTOCOL_VERSION
 from tracker_raft.errors import P2PError

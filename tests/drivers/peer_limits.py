@@ -18,7 +18,7 @@ from pathlib import Path
 from waiting import LIMIT_S
 
 from peer import Peer
-from peer.node import fetcher_of
+from peer.peer import fetcher_of
 
 LIMITS = {
     "peer.reading.file": {"GRACE_S": LIMIT_S},

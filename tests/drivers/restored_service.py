@@ -13,7 +13,7 @@ from instances import Instances
 from peer import Peer
 from tracker_raft import new_secret, recover, restore, take_backup
 from tracker_raft.client.trust.joining import join_cluster
-from tracker_raft.identity.join_line import JoinLine
+from tracker_raft.identity.join_token import JoinLine
 from tracker_raft.raft.reconfiguration import history_keeper
 
 NAME, STABLE = "models/a", "models/a@stable"

@@ -31,7 +31,7 @@ import msgspec
 
 from peer.content import comparing, difference, editing, manifest
 from peer.content.pieces import PieceMap
-from peer.files import hash_cache
+from peer.files.source import hash_cache
 from peer.transfer.delta import matching, outline, parts, xor_patch
 from peer.transfer.protocol import messages
 from tests.drivers.journal_driver import Memory

@@ -9,7 +9,7 @@ import hashlib
 from pathlib import Path
 
 from peer.content.manifest import content_id, decode
-from peer.files.scan import scan
+from peer.files.source.scan import scan
 
 PIECE_BYTES = 512 * 1024
 

@@ -11,8 +11,8 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from peer.files import scan
-from peer.files.hash_cache import YOUNG_NS, HashCache
+from peer.files.source import scan
+from peer.files.source.hash_cache import YOUNG_NS, HashCache
 
 NAMES = ("a", "b", "c")
 SIZES = (0, 1, 16384, 20_000)

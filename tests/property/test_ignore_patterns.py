@@ -8,9 +8,9 @@ import subprocess
 
 import pytest
 
-from peer.files.ignore_file import IgnoreFile
-from peer.files.listing import walk
-from peer.files.selection import Selection
+from peer.files.source.ignore_file import IgnoreFile
+from peer.files.source.listing import walk
+from peer.files.source.selection import Selection
 from tracker_raft.errors import BadRequest
 
 FILES = ("c", "ba", "é", "-", "]", "[", "\\", "!", "a ", "a\r", "a\n", "a\t")

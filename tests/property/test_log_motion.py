@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, precondition, rule
 
 from tracker_raft.raft.engine.engine import Engine, Role
-from tracker_raft.raft.engine.library import SyncObj
+from tracker_raft.raft.engine.patched_pysyncobj import SyncObj
 
 
 class LibraryEngine(Engine):

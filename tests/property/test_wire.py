@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest, TooLarge
-from tracker_raft.identity.join_line import JoinLine
+from tracker_raft.identity.join_token import JoinLine
 from tracker_raft.protocol import wire
 from tracker_raft.protocol.access import Enroll, ObtainIdentity
 

@@ -21,7 +21,7 @@ from tracker_raft.config import (
     WireLimits,
 )
 from tracker_raft.errors import Damaged, Internal, P2PError
-from tracker_raft.raft.engine.library import syncobj
+from tracker_raft.raft.engine.patched_pysyncobj import syncobj
 from tracker_raft.raft.log.inline_sync import STALL_S
 from tracker_raft.raft.log.journal import SegmentJournal
 from tracker_raft.raft.log.segments import Identity

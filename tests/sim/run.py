@@ -24,7 +24,7 @@ from tests.sim.watchers import SimWatcher
 from tests.sim.workload import SimClient
 from tests.sim.world import World
 from tracker_raft.config import RaftTiming
-from tracker_raft.raft.engine.library import syncobj
+from tracker_raft.raft.engine.patched_pysyncobj import syncobj
 from tracker_raft.versions import NEWEST
 
 FAULTY_S = 8.0

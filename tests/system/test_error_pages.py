@@ -29,7 +29,7 @@ INTERNAL = {
     # The code that catches them reports another error.
     "tracker_raft.raft": "FatalReplicaError OtherCluster RevokedTracker",
     "tracker_raft.support.net": "Trickle",
-    "peer.files.resume": "Stopped",
+    "peer.files.partials.resume": "Stopped",
     "peer.fleet.agent.switch_commands": "Interrupted",
     "peer.origins": "NotPublic Overdue",
     # They become the reply of a gateway.

@@ -17,7 +17,7 @@ import tracker_raft
 from peer import Peer
 from tracker_raft import Cluster, NotFound, Removed, TrackerClient, TrackerNode
 from tracker_raft.client.trust.joining import join_cluster
-from tracker_raft.identity.join_line import JoinLine
+from tracker_raft.identity.join_token import JoinLine
 
 DOCS = Path(__file__).parents[2] / "docs"
 

@@ -14,7 +14,7 @@ import pytest
 from ports import free_pair
 from processes import python
 
-from peer.transfer.watching.left_out import DESKTOPS_DIRECTORIES, DESKTOPS_FILES, EDITORS_FILES
+from peer.sharing.left_out import DESKTOPS_DIRECTORIES, DESKTOPS_FILES, EDITORS_FILES
 from tracker_raft import TrackerNode, new_secret
 
 DOCS = Path(__file__).parents[2] / "docs"

@@ -15,8 +15,8 @@ tracker_raft.machine tracker_raft.fleet.machine tracker_raft.origins.machine
 tracker_raft.server tracker_raft.fleet.server"""
 SERVICES = """peer.fleet.agent.reconciler peer.gateways peer.transfer.monitoring
 peer.fleet.pushing peer.origins.pushing"""
-PEER = "peer.content peer.node peer.fleet.store peer.transfer peer.fleet.delta peer.origins"
-NO_FETCH = """peer.files.scan peer.files.listing peer.files.keeping peer.following
+PEER = "peer.content peer.peer peer.fleet.store peer.transfer peer.fleet.delta peer.origins"
+NO_FETCH = """peer.files.source.scan peer.files.source.listing peer.files.deliveries.keep_user_edits peer.following
 peer.tasks.path_watch peer.transfer.announce.publishing tracker_raft.origins
 tracker_raft.fleet.client.results tracker_raft.client.trust.signed_writes"""
 UNWANTED = {

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from peer.files.destination import check_destination
-from peer.files.scan import scan
+from peer.files.source.scan import scan
 from tracker_raft.errors import BadRequest, LocalError
 from tracker_raft.support.system import streams
 

@@ -19,7 +19,7 @@ from peer.fleet.agent_socket import location
 from tracker_raft.cli import node
 from tracker_raft.cli.common import APP, EXIT_REMOVED
 from tracker_raft.config import Address
-from tracker_raft.identity.join_line import JoinLine
+from tracker_raft.identity.join_token import JoinLine
 
 ROOT = Path(__file__).parents[2]
 UNITS = sorted((ROOT / "deploy" / "systemd").iterdir())

@@ -7,7 +7,7 @@ from tracker_raft.client.trust.joining import ensure_joined
 from tracker_raft.cluster import identities
 from tracker_raft.cluster.local import Cluster
 from tracker_raft.errors import BadRequest, Forbidden
-from tracker_raft.identity.join_line import JoinLine
+from tracker_raft.identity.join_token import JoinLine
 from tracker_raft.identity.signer_trust import SignerTrust
 from tracker_raft.protocol.files import Publish
 from tracker_raft.protocol.signatures import Signature

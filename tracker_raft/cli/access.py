@@ -29,7 +29,7 @@ from tracker_raft.config import ID_RULE, NODE_ID, Address, MachineLimits
 from tracker_raft.errors import BadRequest, Conflict, Forbidden, LocalError, OtherFounding, P2PError
 from tracker_raft.fleet.cli.host_keys import HostKeys
 from tracker_raft.identity.credentials import Credentials
-from tracker_raft.identity.join_line import ADDRESSES_MAX, TEXT_CHARS_MAX, JoinLine, secret_in
+from tracker_raft.identity.join_token import ADDRESSES_MAX, TEXT_CHARS_MAX, JoinLine, secret_in
 from tracker_raft.identity.signer_trust import SignerTrust
 from tracker_raft.protocol.access import TOKEN_TTL_MAX_MS, AccessRole
 from tracker_raft.protocol.operation import ID_CHARS

@@ -6,7 +6,7 @@ import click
 
 from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.cli.value_types import time_option
-from tracker_raft.client.calls.introduction import INTRODUCTION_S
+from tracker_raft.client.calls.enable_identity import INTRODUCTION_S
 from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.protocol.access import IdentityMode
 from tracker_raft.settings import NO_IDENTITY

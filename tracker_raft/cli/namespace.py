@@ -15,7 +15,7 @@ from tracker_raft.cli.publishers import signed_by_option
 from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.client.results import RequestedRole
 from tracker_raft.client.tracker_client import TrackerClient
-from tracker_raft.client.trust.listing import is_key
+from tracker_raft.client.trust.publisher_lists import is_key
 from tracker_raft.errors import BadRequest, P2PError
 from tracker_raft.origins.shared_layers import close_mirror
 from tracker_raft.protocol.namespaces import NamespaceRole

@@ -21,7 +21,7 @@ from tracker_raft.cluster.single_trackers import recorded
 from tracker_raft.cluster.state import LAYOUT_NAME
 from tracker_raft.config import NodeConfig, RaftTiming
 from tracker_raft.errors import BadRequest, P2PError
-from tracker_raft.identity.join_line import secret_in
+from tracker_raft.identity.join_token import secret_in
 from tracker_raft.node.options import Start
 from tracker_raft.node.tracker_node import TrackerNode
 from tracker_raft.support.output import log_format as logs

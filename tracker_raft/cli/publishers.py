@@ -10,7 +10,7 @@ import click
 from tracker_raft.cli.common import APP
 from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.client.tracker_client import TrackerClient
-from tracker_raft.client.trust.listing import is_key
+from tracker_raft.client.trust.publisher_lists import is_key
 from tracker_raft.errors import NotFound
 from tracker_raft.protocol.namespaces import NamespaceRole
 from tracker_raft.protocol.operation import ID_CHARS

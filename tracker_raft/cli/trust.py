@@ -12,7 +12,7 @@ from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.client.trust.decision import KEY_CHARS_MIN, admitting
 from tracker_raft.client.trust.known_signers import KnownSigners
-from tracker_raft.client.trust.listing import is_key
+from tracker_raft.client.trust.publisher_lists import is_key
 from tracker_raft.client.trust.verification import clusters_of
 from tracker_raft.cluster import identities
 from tracker_raft.errors import BadRequest, LocalError, NotFound

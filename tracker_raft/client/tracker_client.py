@@ -30,7 +30,7 @@ configured one). Besides the errors in its own description it may raise:
 from __future__ import annotations
 
 from tracker_raft.client.calls.authorities import AuthorityCalls
-from tracker_raft.client.calls.introduction import IntroductionCalls
+from tracker_raft.client.calls.enable_identity import IntroductionCalls
 from tracker_raft.client.calls.membership import MemberCalls
 from tracker_raft.client.calls.removing import RemovingCalls
 from tracker_raft.client.calls.status import StatusCalls

@@ -22,7 +22,7 @@ Modules, in reading order
    their replacement, and :mod:`.mounted` handles those that the process cannot change.
    :mod:`.own_clusters` finds the credentials for the clusters that this user has started.
    :mod:`.known_founding` remembers which founding of the cluster an identity has met.
-3. :mod:`.join_line` encodes join tokens, and :mod:`.renewal` decides when to renew a certificate.
+3. :mod:`.join_token` encodes join tokens, and :mod:`.renewal` decides when to renew a certificate.
    :mod:`.validity` compares a certificate's dates with clocks.
 4. :mod:`.authority` is one authority, :mod:`.issuer` holds both, and :mod:`.rollover` replaces
    them. The first imports all of ``cryptography``, which takes up to 76 ms, so clients that only

@@ -22,7 +22,7 @@ from msgspec import Struct
 
 from tracker_raft.errors import BadRequest, Damaged
 from tracker_raft.identity import credentials, signer_trust
-from tracker_raft.identity.join_line import SCHEME
+from tracker_raft.identity.join_token import SCHEME
 from tracker_raft.identity.signer_trust import SignerTrust
 from tracker_raft.support.system.user_dirs import APP
 from tracker_raft.support.values import decoded

@@ -22,7 +22,7 @@ Rules
   * ``low`` rises by at most ``session_skip_max`` at a time.
   * Recorded replies have a size limit, per session and in total.
   * A session may have the hash of a secret, and the principal who opened it.
-    :mod:`tracker_raft.server.owners` checks both.
+    :mod:`tracker_raft.server.session_owners` checks both.
 
 Reporting to the digest
 -----------------------

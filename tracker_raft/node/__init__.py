@@ -6,7 +6,7 @@
 * :mod:`.listening` decides where to listen when a name hides a loopback address.
 * :mod:`.first_identity` makes or fetches the tracker's certificate before its first start.
 * :mod:`.joining` finds the cluster that the tracker joins, and adds the tracker to it.
-* :mod:`.standing` judges the refusals of other trackers, and says what ends them.
+* :mod:`.acceptance` judges the refusals of other trackers, and says what ends them.
 * :mod:`.displacement` withdraws a tracker that has founded a second cluster by mistake.
 * :mod:`.loop` is the event loop of that thread.
 

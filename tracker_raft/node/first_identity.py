@@ -12,7 +12,7 @@ from pathlib import Path
 from tracker_raft.config import Address, NodeConfig, is_loopback
 from tracker_raft.errors import BadRequest, LocalError, P2PError
 from tracker_raft.identity.credentials import Credentials
-from tracker_raft.identity.join_line import ADDRESSES_MAX, JoinLine
+from tracker_raft.identity.join_token import ADDRESSES_MAX, JoinLine
 from tracker_raft.identity.renewal import renew_own
 from tracker_raft.identity.secret import MARKER, ClusterSecret
 from tracker_raft.identity.signer_trust import SignerTrust

@@ -17,7 +17,7 @@ from msgspec import Struct
 from tracker_raft.config import DEFAULT_CLUSTER, Address, HttpConfig, Member, NodeConfig, RaftTiming
 from tracker_raft.errors import BadRequest
 from tracker_raft.identity import credentials
-from tracker_raft.identity.join_line import SCHEME, JoinLine
+from tracker_raft.identity.join_token import SCHEME, JoinLine
 from tracker_raft.identity.secret import FAMILY, ClusterSecret, read_secret
 from tracker_raft.identity.signer_trust import SignerTrust
 from tracker_raft.node import listening

@@ -28,7 +28,7 @@ from tracker_raft.identity.credentials import DIRECTORY, Credentials
 from tracker_raft.identity.principal import AccessRole
 from tracker_raft.identity.protection import Protection
 from tracker_raft.node.displacement import Displacement
-from tracker_raft.node.standing import Standing
+from tracker_raft.node.acceptance import Standing
 from tracker_raft.origins.mirror_counts import MirrorUse
 from tracker_raft.origins.server import MirrorRequests
 from tracker_raft.raft.log.directory import Directory, DiskWriter, ThreadWriter

@@ -107,7 +107,7 @@ class AddToken(Operation, frozen=True):
     """
 
     token: bytes
-    """The hash of the secret (:func:`tracker_raft.identity.join_line.token_of`)."""
+    """The hash of the secret (:func:`tracker_raft.identity.join_token.token_of`)."""
     role: str
     name: str = ""
     """The name in the certificates that the token yields. If it is empty, whoever joins chooses the

@@ -41,7 +41,7 @@ from tracker_raft.raft.election.timeout import ElectionTimeout
 from tracker_raft.raft.election.transfer import Done, LeadershipTransfer
 from tracker_raft.raft.engine import filters
 from tracker_raft.raft.engine.engine import Engine, Role
-from tracker_raft.raft.engine.fast_path import COMMIT_TOLD_S
+from tracker_raft.raft.engine.replication import COMMIT_TOLD_S
 from tracker_raft.raft.interfaces import Links, Scheduler
 from tracker_raft.raft.log.directory import DiskWriter, Storage
 from tracker_raft.raft.membership.identity import NodeHello

@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 from tracker_raft.errors import BadRequest, Conflict, Forbidden, P2PError, Unsupported
 from tracker_raft.identity.credentials import Trust
-from tracker_raft.identity.join_line import token_of
+from tracker_raft.identity.join_token import token_of
 from tracker_raft.identity.principal import AccessRole, Principal
 from tracker_raft.protocol.access import Actor, Enroll, RenewCertificate, RenewKey, UseToken
 from tracker_raft.protocol.entries import pack_operation

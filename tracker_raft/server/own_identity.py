@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Final
 from tracker_raft.errors import Conflict, LocalError, P2PError
 from tracker_raft.identity import known_founding, protection
 from tracker_raft.identity.credentials import Credentials
-from tracker_raft.identity.join_line import JoinLine
+from tracker_raft.identity.join_token import JoinLine
 from tracker_raft.identity.protection import Protection
 from tracker_raft.protocol.access import IdentityMode, SetIdentity
 from tracker_raft.protocol.entries import pack_operation

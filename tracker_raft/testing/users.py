@@ -14,7 +14,7 @@ from tracker_raft.client.trust.joining import join_cluster
 from tracker_raft.cluster.local import Cluster
 from tracker_raft.errors import BadRequest
 from tracker_raft.identity.credentials import Credentials
-from tracker_raft.identity.join_line import JoinLine
+from tracker_raft.identity.join_token import JoinLine
 from tracker_raft.identity.principal import AccessRole
 
 JOIN_S: Final = 60.0

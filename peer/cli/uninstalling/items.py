@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import TypeAlias
 
 from peer.files import removal
-from peer.files.delivery import whole_file
+from peer.files.deliveries.delivery import whole_file
 
 Shape: TypeAlias = Mapping[str, "Shape | None"]
 """The entries of a directory that this program creates, as a map from name patterns to nested

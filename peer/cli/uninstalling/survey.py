@@ -13,7 +13,7 @@ from pathlib import Path
 from peer.cli.uninstalling import layouts
 from peer.cli.uninstalling.items import Item, Shape, entries
 from peer.cli.uninstalling.remains import Remain, of_node
-from peer.files import hash_cache
+from peer.files.source import hash_cache
 from peer.fleet.agent.process import AgentProcess, agent_of, served_stores
 from peer.fleet.agent_socket.location import connect, silence_beside, sockets_of
 from peer.fleet.cli import store_layouts

@@ -1,6 +1,6 @@
 """Puts the versions that a lagging host finishes in the place of those that the trackers assign.
 
-:mod:`peer.following.lagging` decides. The rest of the agent sees only the resulting duties, so it
+:mod:`peer.following.version_choice` decides. The rest of the agent sees only the resulting duties, so it
 fetches, protects, asks for and reports a superseded version like any other.
 
 While such a version is stored and waits for its turn, the host fetches the newest one too. If that
@@ -15,7 +15,7 @@ from typing import NamedTuple
 from peer.fleet.agent.assignments import Assigned
 from peer.fleet.agent.plan import Duty
 from peer.fleet.agent.switches import Switches
-from peer.following.lagging import Course, Seen, next_course
+from peer.following.version_choice import Course, Seen, next_course
 from tracker_raft.fleet.client.results import Turn
 
 

@@ -12,7 +12,7 @@ from typing import Final, NamedTuple
 
 from peer.content.manifest import Manifest, content_id
 from peer.files.destination import explained, part_path
-from peer.files.scan import Scanned
+from peer.files.source.scan import Scanned
 from peer.fleet.store.store import ContentStore
 from tracker_raft.errors import P2PError
 from tracker_raft.support.bounded import drop_oldest

@@ -17,7 +17,7 @@ from tracker_raft.client.decoding import read_reply
 from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.client.transport.outages import reporting_outages
 from tracker_raft.errors import NotFound, P2PError
-from tracker_raft.protocol.reasons import Pressure, Reason, standing
+from tracker_raft.protocol.deletion_rules import Pressure, Reason, standing
 from tracker_raft.protocol.retention import DROPPED_ASKED_MAX, ReadDropped
 
 LOOK_S: Final = 4.0

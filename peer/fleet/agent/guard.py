@@ -20,7 +20,7 @@ from tracker_raft.errors import (
 )
 from tracker_raft.fleet.client.agent_client import AgentClient
 from tracker_raft.fleet.client.staying import Staying, staying_on, worths_on
-from tracker_raft.protocol.reasons import Worth, in_order
+from tracker_raft.protocol.deletion_rules import Worth, in_order
 
 FORMER_S: Final = 2 * LEASE_S
 """How long the trackers may still count a store's copies under its former peer id too."""

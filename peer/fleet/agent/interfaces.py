@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Protocol
 
 from peer.content.manifest import Manifest
-from peer.files.scan import Scanned
+from peer.files.source.scan import Scanned
 from peer.progress import Fetched
 from tracker_raft.fleet.protocol.agents import AgentReport
 from tracker_raft.protocol.records import FileRecord

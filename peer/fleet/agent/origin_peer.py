@@ -10,7 +10,7 @@ from peer.assembly import PeerParts
 from peer.content.manifest import Manifest
 from peer.fetching.calls import ends_at_close
 from peer.fetching.cancelling import cancellable
-from peer.files.scanned import Scanned
+from peer.files.source.scanned import Scanned
 from peer.origins.bound_names import read_origin
 from peer.origins.fetching import Read
 from peer.transfer.download.downloader import Download, DownloadOptions

@@ -3,7 +3,7 @@
 
 from __future__ import annotations
 
-from peer.files.scan import Scanned
+from peer.files.source.scan import Scanned
 from peer.fleet.store.store import ContentStore
 
 

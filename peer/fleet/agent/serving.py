@@ -13,7 +13,7 @@ from contextlib import contextmanager, suppress
 from functools import partial
 from typing import Final
 
-from peer.files.scan import Scanned
+from peer.files.source.scan import Scanned
 from peer.fleet.agent.interfaces import Transfers
 from peer.fleet.agent.wakeups import Wakeups
 from peer.fleet.store.store import ContentStore

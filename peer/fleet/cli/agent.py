@@ -26,7 +26,7 @@ from peer.fleet.store.reserve import Reserve, reserve_of
 from peer.gateways.cli.hub import mirror_meant, mirror_options
 from peer.gateways.cli.options import oci_meant, oci_options, s3_meant, s3_options
 from peer.gateways.s3.options import BUCKET, environment
-from peer.node import Peer
+from peer.peer import Peer
 from tracker_raft.cli.common import given_path
 from tracker_raft.cli.selection import cluster_meant, settings_given, trackers_option
 from tracker_raft.cli.value_types import SIZE, Duration, Parsed

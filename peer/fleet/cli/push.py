@@ -17,12 +17,12 @@ from peer.cli.display import JSON_INTERVAL_S, LINE_INTERVAL_S, Update, progress
 from peer.cli.dropped_versions import announcing_dropped
 from peer.cli.options import make_peer, peer_options
 from peer.cli.publishing import meta_option, print_dry_run, selection_options
-from peer.files.selection import Selection
+from peer.files.source.selection import Selection
 from peer.fleet.pushing import NotRolledOut, Push, Pushed, PushRequest
 from peer.fleet.pushing.decisions import described
 from peer.fleet.pushing.pushing_peer import PushingPeer
 from peer.fleet.pushing.request import COPIES, COPIES_MAX, default_name, path_of
-from peer.node import Peer
+from peer.peer import Peer
 from tracker_raft.cli.common import emit_json, given_path, json_option
 from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.cli.value_types import VersionNumber, time_option

@@ -30,7 +30,7 @@ from tracker_raft.cli.selection import cluster_meant, settings_given, trackers_o
 from tracker_raft.cli.value_types import Parsed
 from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.errors import BadRequest, Damaged, LocalError, NotFound
-from tracker_raft.protocol.reasons import Pressure, Reason, standing
+from tracker_raft.protocol.deletion_rules import Pressure, Reason, standing
 from tracker_raft.support.output.printing import echo, print_table
 from tracker_raft.support.output.units import duration, first_few, size
 from tracker_raft.support.system.stopping import stopped_by_signals

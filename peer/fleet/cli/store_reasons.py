@@ -13,7 +13,7 @@ from tracker_raft.cli.selection import cluster_meant
 from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.errors import P2PError
 from tracker_raft.fleet.client.staying import Staying, staying_on
-from tracker_raft.protocol.reasons import RULES, Reason, in_order
+from tracker_raft.protocol.deletion_rules import RULES, Reason, in_order
 
 
 def reasons_in(

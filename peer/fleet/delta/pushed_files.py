@@ -14,7 +14,7 @@ import os
 from pathlib import Path
 from typing import Final
 
-from peer.files.scan import Scanned, SourceFile
+from peer.files.source.scan import Scanned, SourceFile
 from peer.transfer.delta.base import Base
 from tracker_raft.errors import LocalError
 from tracker_raft.support.system import own_files

@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from peer.content.manifest import Manifest
 from peer.files.destination import free_bytes, part_path
-from peer.files.leftovers import existing_partial
+from peer.files.partials.leftovers import existing_partial
 from peer.fleet.agent_socket.connection import AgentFailed
 from peer.fleet.store.reserve import BLOCK_BYTES
 from peer.progress import Progress

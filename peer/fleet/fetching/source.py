@@ -25,8 +25,8 @@ from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 if TYPE_CHECKING:
     from peer.content.manifest import Manifest
-    from peer.files.local_copy import LocalCopy
-    from peer.files.scan import Scanned
+    from peer.files.deliveries.local_copy import LocalCopy
+    from peer.files.source.scan import Scanned
     from peer.fleet.agent_socket.connection import LocalAgent
     from peer.fleet.fetching.host import Host
     from peer.fleet.fetching.through_agent import AgentFetch

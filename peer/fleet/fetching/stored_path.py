@@ -23,7 +23,7 @@ def stored_path(
     request: ResolvedRequest,
     timeout_s: float,
 ) -> Path:
-    """Return the path of the request's version. Raises as :meth:`peer.node.Peer.path` does."""
+    """Return the path of the request's version. Raises as :meth:`peer.peer.Peer.path` does."""
     content = request.content
     if (store := host.store_with(content)) is not None:
         with suppress(NotFound):  # it has just left, or was found damaged

@@ -19,7 +19,7 @@ from typing import Any, Final
 
 from peer.content.file_filter import select_files
 from peer.files.destination import check_destination, without_delivery
-from peer.files.scanned import Scanned
+from peer.files.source.scanned import Scanned
 from peer.fleet.agent_socket import events
 from peer.fleet.agent_socket.connection import ENDED, AgentFailed, AgentGaveUp, LocalAgent
 from peer.fleet.fetching.early_copy import EarlyCopy, can_copy_early

@@ -1,6 +1,6 @@
 """Applies the rules of :mod:`.family` at each fork of this process.
 
-:class:`~peer.node.Peer` imports this module, so the hooks are registered before those of the
+:class:`~peer.peer.Peer` imports this module, so the hooks are registered before those of the
 program, whenever that begins to follow. They import nothing until a server runs, and
 :mod:`.server` has by then loaded all that they need.
 """

@@ -22,13 +22,13 @@ from peer.fetching.fetcher import Fetcher
 from peer.fetching.followed import intact
 from peer.fetching.updating import Updating
 from peer.files.destination import behind_symlink
-from peer.files.leftovers import remove_leftovers
-from peer.files.local_copy import LocalCopy
+from peer.files.partials.leftovers import remove_leftovers
+from peer.files.deliveries.local_copy import LocalCopy
 from peer.files.mounts import KnownMount
-from peer.files.ownership import Ownership
-from peer.files.scan import Scanned, scan
-from peer.files.survey import has_second_names
-from peer.files.written import WrittenVersions
+from peer.files.deliveries.ownership import Ownership
+from peer.files.source.scan import Scanned, scan
+from peer.files.deliveries.survey import has_second_names
+from peer.files.deliveries.delivered_versions import WrittenVersions
 from peer.fleet.store.copying import copy_out
 from peer.following.options import LOG
 from peer.progress import Fetched

@@ -22,8 +22,8 @@ from peer.fleet.following.programs import Program
 from peer.fleet.following.proofs import Proofs
 from peer.fleet.following.shelf import Shelf
 from peer.fleet.loads import loading
-from peer.following.follower import Handover
-from peer.following.lasting import Lasting
+from peer.following.subscription import Handover
+from peer.following.outages import Lasting
 from peer.following.options import LOG, FollowingPeer, FollowOptions
 from peer.progress import Fetched
 from peer.tasks import Cancel

@@ -9,7 +9,7 @@ from functools import partial
 from types import FrameType
 from typing import NamedTuple
 
-from peer.following.kept import file_names
+from peer.following.last_version import file_names
 
 _PACKAGES = "peer", "tracker_raft"
 

@@ -19,7 +19,7 @@ from peer.fleet.following.family import FOR_WORKERS, Family
 from peer.fleet.following.fork_hooks import RUNNING, close_all
 from peer.fleet.following.loading import Loader, ServerHandover, ServerPeer
 from peer.fleet.following.programs import program_of
-from peer.following.follower import EXIT_S, Following, Handover
+from peer.following.subscription import EXIT_S, Following, Handover
 from peer.following.options import LOG, FollowOptions
 from peer.following.start import Owner, run_follower
 from peer.progress import Fetched

@@ -31,10 +31,10 @@ from peer.content.manifest import Manifest, content_id, decode
 from peer.fetching.fetcher import Fetcher
 from peer.fetching.followed import files_at, intact, unmoved
 from peer.files.destination import explained, place_for
-from peer.files.leftovers import owner_of
+from peer.files.partials.leftovers import owner_of
 from peer.files.mounts import KnownMount
 from peer.files.removal import remove
-from peer.files.scan import Scanned, scan
+from peer.files.source.scan import Scanned, scan
 from peer.files.volume import takes_files, volume_at
 from peer.fleet.agent_socket.location import paths_for_workers
 from peer.fleet.fetching.host import Host
@@ -42,7 +42,7 @@ from peer.fleet.following.loaded_copy import CopyTarget, LoadedCopy
 from peer.fleet.following.programs import Program
 from peer.fleet.store.local.links import VERSIONS
 from peer.fleet.store.local.versions import VersionPaths
-from peer.following.kept import KeptFile, KeptVersion, key_of
+from peer.following.last_version import KeptFile, KeptVersion, key_of
 from peer.following.options import LOG, FollowOptions
 from peer.progress import Fetched, Progress
 from peer.tasks import Cancel
@@ -67,7 +67,7 @@ class _Held(NamedTuple):
 
 
 class Shelf:
-    """The versions of one follower, which implements :class:`~peer.following.lasting.Destination`.
+    """The versions of one follower, which implements :class:`~peer.following.outages.Destination`.
     ``program`` tells it from other programs that follow the name. One thread uses it."""
 
     def __init__(

@@ -18,8 +18,8 @@ from typing import Final, NamedTuple
 
 from peer.content.manifest import Kind, Manifest
 from peer.files.destination import explained
-from peer.files.listing import SourceFile
-from peer.files.scan import Scanned, share_name
+from peer.files.source.listing import SourceFile
+from peer.files.source.scan import Scanned, share_name
 from peer.fleet.pushing.base_copies import BaseCopies
 from peer.fleet.pushing.decisions import POLL_S
 from peer.fleet.pushing.edits import Edits, files_of, matching

@@ -10,10 +10,10 @@ from functools import partial
 from typing import NamedTuple
 
 from peer.content.manifest import Manifest
-from peer.files.listing import Listing
-from peer.files.mistakes import any_file
-from peer.files.offered import has_files
-from peer.files.scan import hashed
+from peer.files.source.listing import Listing
+from peer.files.source.mistakes import any_file
+from peer.files.source.offered import has_files
+from peer.files.source.scan import hashed
 from peer.fleet.pushing.decisions import (
     NAMED_MAX,
     all_refuse_strangers,

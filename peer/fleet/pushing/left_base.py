@@ -19,7 +19,7 @@ from functools import cached_property, partial
 from pathlib import Path
 from typing import Any, Final
 
-from peer.files.scan import Scanned
+from peer.files.source.scan import Scanned
 from peer.fleet.delta import pushed_files
 from peer.fleet.store.layout import StoreLayout
 from peer.fleet.store.store import ContentStore

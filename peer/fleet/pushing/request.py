@@ -12,8 +12,8 @@ from msgspec import Struct
 
 from peer.content.file_filter import compile_patterns
 from peer.content.manifest import Manifest
-from peer.files.scan import share_name
-from peer.files.selection import Selection
+from peer.files.source.scan import share_name
+from peer.files.source.selection import Selection
 from peer.fleet.pushing.edits import Edits
 from tracker_raft.errors import BadRequest, P2PError
 from tracker_raft.fleet.client.results import Rollout, RolloutHost, Undone

@@ -11,7 +11,7 @@ from typing import Final
 from peer.content.manifest import Kind, Manifest, content_id, parents_of
 from peer.files import failpoints
 from peer.files.destination import part_path
-from peer.files.partial import current_umask
+from peer.files.partials.partial import current_umask
 from peer.fleet.store.catalog import Catalog
 from peer.fleet.store.changes import Changes
 from peer.fleet.store.files import ContentFiles, files_of

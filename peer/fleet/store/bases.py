@@ -18,7 +18,7 @@ from typing import Final
 
 from peer.content.manifest import content_id
 from peer.files.destination import explained
-from peer.files.scan import Scanned
+from peer.files.source.scan import Scanned
 from peer.fleet.store.arrivals import Arrivals
 from peer.fleet.store.catalog import Catalog, Known
 from peer.fleet.store.changes import Changes

@@ -13,7 +13,7 @@ from typing import Final, NamedTuple, Protocol
 
 from peer.fleet.store.eviction import Holding, to_examine
 from tracker_raft.errors import P2PError
-from tracker_raft.protocol.reasons import Rank, Reason, Worth, worth_of
+from tracker_raft.protocol.deletion_rules import Rank, Reason, Worth, worth_of
 
 RANKED_FIRST: Final = 100
 """This many contents are ranked at first. The number doubles while a plan needs others."""

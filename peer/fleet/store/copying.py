@@ -21,7 +21,7 @@ from pathlib import Path
 
 from peer.content.file_filter import select_files
 from peer.content.manifest import FileEntry, Kind, content_id
-from peer.files.delivery import Delivery
+from peer.files.deliveries.delivery import Delivery
 from peer.files.destination import (
     NoSpace,
     check_destination,
@@ -31,16 +31,16 @@ from peer.files.destination import (
     part_path,
 )
 from peer.files.holes import write_sparse
-from peer.files.inventory import Inventory
-from peer.files.kept_rights import link_keeps_readers
-from peer.files.leftovers import for_this_user, give_way_after, make_room, room_taken
-from peer.files.live import Live
+from peer.files.deliveries.inventory import Inventory
+from peer.files.deliveries.kept_rights import link_keeps_readers
+from peer.files.partials.leftovers import for_this_user, give_way_after, make_room, room_taken
+from peer.files.live_fetch import Live
 from peer.files.open_files import write_all
-from peer.files.ownership import Ownership
-from peer.files.partial import OnKept, Partial
+from peer.files.deliveries.ownership import Ownership
+from peer.files.partials.partial import OnKept, Partial
 from peer.files.removal import remove
-from peer.files.scan import Scanned
-from peer.files.touches import has_coarse_time
+from peer.files.source.scan import Scanned
+from peer.files.partials.outside_writes import has_coarse_time
 from peer.files.volume import volume_at
 from peer.fleet.store.arriving import ArrivingTree
 from peer.fleet.store.disk import DISK

@@ -15,7 +15,7 @@ from typing import Final, NamedTuple
 
 from msgspec import Struct
 
-from tracker_raft.protocol.reasons import Worth
+from tracker_raft.protocol.deletion_rules import Worth
 
 RECORD_INODES: Final = 2
 """Beside its files, each content takes at least a directory and a manifest."""

@@ -13,7 +13,7 @@ from contextlib import closing, suppress
 from functools import partial
 from typing import Final
 
-from peer.files.scan import Scanned
+from peer.files.source.scan import Scanned
 from peer.fleet.store.changes import Changes
 from peer.fleet.store.file_times import is_marked
 from peer.fleet.store.files import file_key, file_keys

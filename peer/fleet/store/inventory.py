@@ -10,8 +10,8 @@ from functools import lru_cache
 from typing import Final
 
 from peer.content.manifest import Manifest, content_id, decode
-from peer.files.hash_cache import same_but_change_time, stamps_of
-from peer.files.scan import Scanned, SourceFile
+from peer.files.source.hash_cache import same_but_change_time, stamps_of
+from peer.files.source.scan import Scanned, SourceFile
 from peer.fleet.store.file_times import is_marked, state_of
 from peer.fleet.store.files import ContentFiles, file_keys, files_of
 from peer.fleet.store.layout import ContentDirectory, StoreLayout

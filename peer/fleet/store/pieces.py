@@ -8,7 +8,7 @@ from collections.abc import Container, Iterator
 from peer.content.manifest import FileEntry
 from peer.content.pieces import HASH_BYTES
 from peer.files.destination import explained
-from peer.files.resume import PossiblePiece, RepairablePieces
+from peer.files.partials.resume import PossiblePiece, RepairablePieces
 from peer.fleet.store.catalog import Catalog
 from peer.fleet.store.files import file_key
 from peer.fleet.store.inventory import Inventory, StoredFile

@@ -1,6 +1,6 @@
 """Lists a store's own reasons why a content stays. Pure.
 
-:mod:`tracker_raft.protocol.reasons` says what overrides each. The trackers have more reasons,
+:mod:`tracker_raft.protocol.deletion_rules` says what overrides each. The trackers have more reasons,
 so the store also asks its :class:`~peer.fleet.store.consent.CopyGuard`.
 """
 
@@ -13,7 +13,7 @@ from typing import NamedTuple
 from peer.fleet.store.inventory import StoredContent
 from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.fields import split_reference
-from tracker_raft.protocol.reasons import Reason
+from tracker_raft.protocol.deletion_rules import Reason
 
 
 class HostFacts(NamedTuple):

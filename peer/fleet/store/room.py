@@ -42,7 +42,7 @@ from peer.fleet.store.refusal import NoRoom as NoRoom
 from peer.fleet.store.refusal import refusal, too_few_inodes
 from peer.fleet.store.reserve import Reserve, rounding_bytes
 from tracker_raft.errors import LocalError, P2PError
-from tracker_raft.protocol.reasons import Pressure, Reason, standing
+from tracker_raft.protocol.deletion_rules import Pressure, Reason, standing
 
 RECENT_S: Final = 10.0
 """How long after its last use a content is spared by the periodic check of free space, so that its

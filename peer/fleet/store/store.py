@@ -15,7 +15,7 @@ from typing import Final
 
 from peer.content.manifest import Kind, Manifest
 from peer.files.destination import explained, part_path
-from peer.files.scan import Scanned, SourceFile
+from peer.files.source.scan import Scanned, SourceFile
 from peer.fleet.store.arrivals import Arrivals, Inherited
 from peer.fleet.store.arriving import ArrivingTree
 from peer.fleet.store.bases import Bases
@@ -34,7 +34,7 @@ from peer.fleet.store.reserve import Reserve, reserve_of
 from peer.fleet.store.room import FOR_ROOM, Collected, Occasion, Room
 from peer.reading.checked_file import PublishedFile
 from tracker_raft.errors import LocalError, NotFound
-from tracker_raft.protocol.reasons import Pressure, Reason
+from tracker_raft.protocol.deletion_rules import Pressure, Reason
 
 SYNC_BATCH: Final = 128
 """The number of contents that are synced together. Each takes a descriptor meanwhile."""

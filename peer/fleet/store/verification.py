@@ -9,8 +9,8 @@ from collections.abc import Callable, Generator, Iterable
 from msgspec import Struct, field
 
 from peer.content.manifest import Manifest
-from peer.files.partial import current_umask
-from peer.files.scan import SourceFile
+from peer.files.partials.partial import current_umask
+from peer.files.source.scan import SourceFile
 from peer.fleet.store.disk import Disk
 from peer.fleet.store.file_times import is_marked, mark
 from peer.reading.checked_file import DamagedFile, PublishedFile

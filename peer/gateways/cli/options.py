@@ -9,7 +9,7 @@ import click
 
 from peer.gateways.oci import options as images
 from peer.gateways.s3.options import DEFAULT_BIND, S3Options
-from peer.transfer.announce.place import parse_bind
+from peer.transfer.announce.listen_address import parse_bind
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.fields import check_name

@@ -1,4 +1,4 @@
-"""Gives all file systems of a process that have equal options one :class:`~peer.node.Peer`.
+"""Gives all file systems of a process that have equal options one :class:`~peer.peer.Peer`.
 
 fsspec makes a file system for each thread, and keeps them all.
 """
@@ -12,7 +12,7 @@ from typing import Any
 
 from peer.gateways.fsspec.names import Names
 from peer.gateways.fsspec.scans import scans_of
-from peer.node import Peer
+from peer.peer import Peer
 from tracker_raft.client.trust.decision import signers_of
 from tracker_raft.settings import Settings
 

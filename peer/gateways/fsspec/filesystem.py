@@ -20,7 +20,7 @@ from fsspec.spec import AbstractFileSystem
 from fsspec.utils import isfilelike
 
 from peer.api import PeerSettings
-from peer.files.delivery import whole_file
+from peer.files.deliveries.delivery import whole_file
 from peer.fleet.own_changes import outdate
 from peer.gateways.fsspec.connections import Connection, connect
 from peer.gateways.fsspec.errors import as_os_errors, os_error

@@ -24,9 +24,9 @@ from typing import Any, Final
 from urllib.parse import quote
 
 from peer.content.manifest import check_path
-from peer.files.delivery import whole_file
+from peer.files.deliveries.delivery import whole_file
 from peer.files.destination import explained
-from peer.files.kept_rights import link_keeps_readers
+from peer.files.deliveries.kept_rights import link_keeps_readers
 from peer.files.open_files import sync_path
 from peer.gateways.hub.listing import BAD_TOKEN, Repo
 from peer.gateways.hub.routes import STORED

@@ -9,7 +9,7 @@ from functools import partial
 from typing import Final
 from urllib.parse import urlsplit
 
-from peer.files.scan import Scanned
+from peer.files.source.scan import Scanned
 from peer.fleet.agent.fetches import Fetches
 from peer.fleet.store.store import ContentStore
 from peer.gateways.access import Access, local_address
@@ -24,7 +24,7 @@ from peer.gateways.hub.preheat import placed_repositories
 from peer.gateways.hub.upstream import Hub
 from peer.gateways.pull_through.core import PullThrough
 from peer.gateways.reader import AgentReader
-from peer.node import Peer
+from peer.peer import Peer
 from peer.origins.credentials import hub_endpoint
 from peer.origins.urls import WEB
 from peer.support.http_thread import HttpThread

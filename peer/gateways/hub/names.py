@@ -20,7 +20,7 @@ from peer.gateways.hub.listing import COMMIT, HubRefusal, Repo, Revision, Tree
 from peer.gateways.hub.namespaces import may_be_own
 from peer.gateways.pull_through.answers import Answers
 from peer.gateways.reader import AgentReader
-from peer.node import Peer
+from peer.peer import Peer
 from peer.transfer.download.request import Resolved
 from tracker_raft.errors import BadRequest, NotFound, P2PError, Refused, Unavailable
 from tracker_raft.protocol.fields import check_name

@@ -8,7 +8,7 @@ from dataclasses import replace
 from typing import Any, Final
 from urllib.parse import quote
 
-from peer.files.scan import Scanned
+from peer.files.source.scan import Scanned
 from peer.gateways.http.responses import Responder
 from peer.gateways.hub.digests import Digests, OwnFile
 from peer.gateways.hub.listing import HubFile, HubRefusal, Row

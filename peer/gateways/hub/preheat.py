@@ -10,7 +10,7 @@ from peer.gateways.hub.listing import HubFile, HubRefusal, Repo
 from peer.gateways.hub.upstream import Hub
 from peer.gateways.pull_through.blob import Blob
 from peer.gateways.pull_through.preheat import BlobLister
-from peer.node import Peer
+from peer.peer import Peer
 from peer.origins.credentials import hub_credentials
 from peer.origins.hub import HubPath
 from peer.origins.opening import is_listed

@@ -12,7 +12,7 @@ from contextlib import ExitStack, suppress
 from typing import Final, NoReturn
 
 from peer.files.destination import explained
-from peer.files.scan import Scanned
+from peer.files.source.scan import Scanned
 from peer.fleet.store.store import ContentStore
 from peer.gateways.http.responses import OpenedFile
 from peer.gateways.pull_through.blob import Blob, WrongBytes, is_of_registry

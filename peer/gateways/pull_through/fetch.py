@@ -22,7 +22,7 @@ from peer.content.manifest import Manifest, content_id
 from peer.content.pieces import HASH_BYTES, Span
 from peer.fetching.fetcher import Fetcher
 from peer.files.destination import explained, part_path
-from peer.files.scan import Scanned
+from peer.files.source.scan import Scanned
 from peer.fleet.agent.drafts import adopt_draft, drop_draft
 from peer.fleet.agent.store_job import StoreJob
 from peer.fleet.store.store import ContentStore

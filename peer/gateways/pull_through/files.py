@@ -20,7 +20,7 @@ from weakref import WeakValueDictionary
 
 from peer.content.manifest import content_id
 from peer.fetching.fetcher import Fetcher
-from peer.files.scan import Scanned
+from peer.files.source.scan import Scanned
 from peer.fleet.agent.serving import StoreServing
 from peer.fleet.store.store import ContentStore
 from peer.gateways.pull_through.blob import Blob, Key, WrongBytes, is_of_registry, key_named

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from peer.files.destination import explained
-from peer.files.scan import Scanned
+from peer.files.source.scan import Scanned
 from peer.fleet.store.disk import Disk
 
 _ROW: Final = struct.Struct(">QI32s")

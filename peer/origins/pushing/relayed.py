@@ -6,8 +6,8 @@ from collections.abc import Callable
 from contextlib import ExitStack
 from copy import replace
 
-from peer.files.listing import Listing
-from peer.files.scan import HashProgress
+from peer.files.source.listing import Listing
+from peer.files.source.scan import HashProgress
 from peer.fleet.pushing.request import Pushed
 from peer.fleet.pushing.run import Push
 from peer.origins.relay import Relay

@@ -5,7 +5,7 @@
 * :mod:`sources`: compares a path with the versions of its name, before it is published.
 * :mod:`equal_copies`: serves a content that several shares hold.
 * :mod:`trackers`: asks for the peers of a content, and for the right to read it.
-* :mod:`place`: where this peer listens, and which address it announces.
+* :mod:`listen_address`: where this peer listens, and which address it announces.
 * :mod:`lease`: keeps this peer listed.
 * :mod:`file_monitor`: withdraws shared files that have changed. :mod:`file_events` spares
   it most checks of large contents.

@@ -6,8 +6,8 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, suppress
 
 from peer.content.pieces import Span
-from peer.files.scanned import SourceFile
-from peer.files.shared_files import Content, LosingFiles, SharedFiles
+from peer.files.source.scanned import SourceFile
+from peer.files.source.shared_files import Content, LosingFiles, SharedFiles
 from tracker_raft.errors import Busy, Damaged
 
 

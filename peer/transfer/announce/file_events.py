@@ -14,7 +14,7 @@ from functools import partial
 from itertools import islice
 from typing import Final
 
-from peer.files.shared_files import SharedFiles
+from peer.files.source.shared_files import SharedFiles
 from peer.tasks import Scope
 
 PATHS_MAX: Final = 16_384

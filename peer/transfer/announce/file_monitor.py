@@ -23,7 +23,7 @@ from typing import Protocol, runtime_checkable
 
 from peer.content.manifest import Manifest
 from peer.content.pieces import Run, Span
-from peer.files.shared_files import LosingFiles, MovingFiles, SharedFiles
+from peer.files.source.shared_files import LosingFiles, MovingFiles, SharedFiles
 from peer.support.boundary import BOUNDARY
 from peer.tasks import Scope
 from peer.transfer.announce.file_events import FileEvents
@@ -41,7 +41,7 @@ checked in turn at the same rate."""
 
 
 class MonitoredContent(Protocol):
-    """A content to monitor. :class:`peer.files.shared_files.Content` implements it."""
+    """A content to monitor. :class:`peer.files.source.shared_files.Content` implements it."""
 
     @property
     def id(self) -> bytes: ...
@@ -53,7 +53,7 @@ class MonitoredContent(Protocol):
 
 @runtime_checkable
 class Renewable(Protocol):
-    """A content that can be hashed again. :class:`peer.files.shared_files.SharedFiles` implements
+    """A content that can be hashed again. :class:`peer.files.source.shared_files.SharedFiles` implements
     it."""
 
     def renew(self, file: int, stopped: Callable[[], bool]) -> bool: ...

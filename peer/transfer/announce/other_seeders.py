@@ -172,7 +172,7 @@ def await_copies(
 ) -> Polls[bool]:
     """Wait until ``copies`` other peers have the whole content, and return whether they do.
 
-    This implements :meth:`peer.node.Peer.wait_for_copies`, by the rules of :mod:`.holders`.
+    This implements :meth:`peer.peer.Peer.wait_for_copies`, by the rules of :mod:`.holders`.
     Unavailable trackers are asked again, but refusals are raised.
     """
     until_s = math.inf if deadline_s is None else time.monotonic() + deadline_s

@@ -13,8 +13,8 @@ from pathlib import Path
 from typing import Any, Self
 
 from peer.content.manifest import Kind, Manifest, content_id, piece_bytes_for
-from peer.files.scan import Scanned, scan
-from peer.files.shared_files import Content, SharedFiles
+from peer.files.source.scan import Scanned, scan
+from peer.files.source.shared_files import Content, SharedFiles
 from peer.trackers import Trackers
 from peer.transfer.announce.service import SharingService, Withdrawn
 from peer.transfer.protocol.replies import checked_record

@@ -20,8 +20,8 @@ from msgspec import Struct, field
 from peer.content.manifest import Manifest
 from peer.content.ranges import Ranges
 from peer.files.open_files import OpenFiles
-from peer.files.scanned import Scanned
-from peer.files.shared_files import Content, LosingFiles, MovingFiles, SharedFiles
+from peer.files.source.scanned import Scanned
+from peer.files.source.shared_files import Content, LosingFiles, MovingFiles, SharedFiles
 from peer.limits import DEFAULT_TUNING, PeerLimits
 from peer.tasks import Scope, interrupted_by
 from peer.trackers import Trackers, serve_all_users
@@ -29,7 +29,7 @@ from peer.transfer.announce.equal_copies import combined
 from peer.transfer.announce.file_monitor import FileMonitor
 from peer.transfer.announce.lease import PeerLease
 from peer.transfer.announce.other_seeders import Dialler
-from peer.transfer.announce.place import ListenAddress, local_address
+from peer.transfer.announce.listen_address import ListenAddress, local_address
 from peer.transfer.announce.tracker_location import TrackerLocation
 from peer.transfer.delta.base import FindBase
 from peer.transfer.protocol.tls import PeerTls

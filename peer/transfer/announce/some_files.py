@@ -7,11 +7,11 @@ from contextlib import AbstractContextManager
 from peer.content.manifest import Manifest, content_id
 from peer.content.pieces import Span
 from peer.content.ranges import Ranges
-from peer.files.shared_files import SharedFiles
+from peer.files.source.shared_files import SharedFiles
 
 
 class SomeFiles:
-    """The :class:`~peer.files.shared_files.Content` of ``manifest``, with only the files of
+    """The :class:`~peer.files.source.shared_files.Content` of ``manifest``, with only the files of
     ``own``. With ``only_ends``, it has only the last piece of each."""
 
     complete = False

@@ -9,11 +9,11 @@ from contextlib import suppress
 from typing import Any, Final, Protocol
 
 from peer.content.manifest import Kind, Manifest
-from peer.files import scan
-from peer.files.listing import Listing, walk
-from peer.files.mistakes import any_file
-from peer.files.offered import has_files, reviewed
-from peer.files.selection import Selection
+from peer.files.source import scan
+from peer.files.source.listing import Listing, walk
+from peer.files.source.mistakes import any_file
+from peer.files.source.offered import has_files, reviewed
+from peer.files.source.selection import Selection
 from peer.trackers import Trackers
 from tracker_raft.errors import Conflict, NotFound, P2PError
 from tracker_raft.protocol.meta import given_meta
@@ -59,7 +59,7 @@ def listed_beside(
     selection: Selection | None,
     progress: scan.HashProgress | None,
 ) -> tuple[Listing, FileRecord | None]:
-    """List ``path`` as :func:`peer.files.offered.list_path` does. ``version`` is the one that the
+    """List ``path`` as :func:`peer.files.source.offered.list_path` does. ``version`` is the one that the
     path must hold, or a function that finds one which it may hold.
 
     Serving a version that exists publishes nothing. So if the path equals it only with its

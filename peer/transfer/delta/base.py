@@ -11,8 +11,8 @@ from functools import partial
 from itertools import accumulate, pairwise
 from pathlib import Path
 
-from peer.files.scanned import Scanned, SourceFile
-from peer.files.shared_files import Content
+from peer.files.source.scanned import Scanned, SourceFile
+from peer.files.source.shared_files import Content
 from tracker_raft.errors import P2PError
 from tracker_raft.support.system import syscalls
 

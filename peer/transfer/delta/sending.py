@@ -23,7 +23,7 @@ from typing import Final
 from weakref import WeakValueDictionary
 
 from peer.content.pieces import Span
-from peer.files.shared_files import Content
+from peer.files.source.shared_files import Content
 from peer.tasks import Pool, Scope
 from peer.transfer.delta.base import Base, FindBase
 from peer.transfer.delta.buffers import Buffers

@@ -9,13 +9,13 @@ from typing import TYPE_CHECKING
 
 from peer.content.manifest import Manifest
 from peer.content.pieces import Span
-from peer.files.partial import PartialChanged
+from peer.files.partials.partial import PartialChanged
 from peer.tasks import Cancel
 from tracker_raft.errors import Damaged, LocalError, NotFound, Unavailable
 from tracker_raft.support.system import real_time as time
 
 if TYPE_CHECKING:
-    from peer.files.store import PieceFiles
+    from peer.files.partials.piece_files import PieceFiles
     from peer.transfer.download.downloader import Download
 
 AHEAD_PIECES = 8

@@ -18,13 +18,13 @@ from peer.transfer.download.outcome import Outcome
 from peer.transfer.download.peer_table import Entry, PeerTable
 from peer.transfer.download.pipeline import DownloadConnection
 from peer.transfer.download.pool import AddressInUse
-from peer.transfer.download.task import Task
+from peer.transfer.download.connection_owner import Task
 from peer.transfer.protocol.channel import Channel
 from peer.transfer.protocol.connection import Lost, PeerConnection
 from peer.transfer.protocol.messages import Answered
-from peer.transfer.swarm import widening
+from peer.transfer.swarm import parallel_connections
 from peer.transfer.swarm.known_peers import FRUITLESS_MAX
-from peer.transfer.swarm.need import Need
+from peer.transfer.swarm.peers_needed import Need
 from peer.transfer.swarm.reach import not_to_be_dialled
 from tracker_raft.config import Address
 from tracker_raft.errors import LocalError, P2PError
@@ -52,7 +52,7 @@ class DownloadConnections:
         self._limits = limits
         self._trackers_local = trackers_local
         self._threads: dict[DownloadConnection, threading.Thread] = {}
-        self._widenings: dict[str, widening.Widening] = {}
+        self._widenings: dict[str, parallel_connections.Widening] = {}
         self._added: set[DownloadConnection] = set()
         """The extra connections beyond the usual number per peer. A peer need not accept them."""
         self._late: set[DownloadConnection] = set()
@@ -127,7 +127,7 @@ class DownloadConnections:
             swarm.widened(entry.peer, 0)
             return usual
         if (state := self._widenings.get(entry.peer)) is None:
-            state = widening.Widening(usual, store.manifest.piece_bytes)
+            state = parallel_connections.Widening(usual, store.manifest.piece_bytes)
             self._widenings[entry.peer] = state
         if state.wanted > usual and entry.peer in swarm.busy_peers(now_s):
             state.step_back(now_s)
@@ -137,7 +137,7 @@ class DownloadConnections:
             received=entry.bytes_received + sum(sizes),
             delivering=sum(map(bool, sizes)),
             left=swarm.bytes_left,
-            most=widening.connections_max(self._cores, peers),
+            most=parallel_connections.connections_max(self._cores, peers),
         )
         swarm.widened(entry.peer, wanted - usual)
         return wanted
@@ -381,7 +381,7 @@ class DownloadConnections:
         peer that delivers on its other connections."""
         for address in connection.places:
             self.peers.dials.ended(address, now_s, failed=False, fruitless=False)
-        entry.retry_at_s = max(entry.retry_at_s, now_s + widening.MEASURE_S)
+        entry.retry_at_s = max(entry.retry_at_s, now_s + parallel_connections.MEASURE_S)
         if (state := self._widenings.get(entry.peer)) is not None:
             state.step_back(now_s)
 

@@ -42,11 +42,11 @@ from peer.files.destination import (
     free_bytes,
     without_delivery,
 )
-from peer.files.leftovers import Relay
-from peer.files.resume import LocalPieces, RepairablePieces, manifest_to_repair
-from peer.files.scanned import Scanned
-from peer.files.store import PieceFiles
-from peer.files.writeback import STEP_BYTES, write_back
+from peer.files.partials.leftovers import Relay
+from peer.files.partials.resume import LocalPieces, RepairablePieces, manifest_to_repair
+from peer.files.source.scanned import Scanned
+from peer.files.partials.piece_files import PieceFiles
+from peer.files.partials.writeback import STEP_BYTES, write_back
 from peer.limits import DEFAULT_TUNING, PeerLimits
 from peer.progress import AgentProgress, Fetched, Progress, RateMeter
 from peer.support.counters import DownloadCounts, FetchCounters
@@ -61,13 +61,13 @@ from peer.transfer.download.partial_service import PartialService
 from peer.transfer.download.peer_search import PeerSearch
 from peer.transfer.download.peer_table import Outlook, PeerTable
 from peer.transfer.download.pool import PeerPool
-from peer.transfer.download.task import IdleConnection, Rebuilt
+from peer.transfer.download.connection_owner import IdleConnection, Rebuilt
 from peer.transfer.download.time_limits import MORE_TIME
 from peer.transfer.protocol import messages
 from peer.transfer.protocol.tls import PeerTls
-from peer.transfer.swarm.crossing import Crossing
+from peer.transfer.swarm.cross_zone import Crossing
 from peer.transfer.swarm.held import HeldPieces
-from peer.transfer.swarm.need import PIECES_PER_PEER
+from peer.transfer.swarm.peers_needed import PIECES_PER_PEER
 from peer.transfer.swarm.peer_selection import (
     PeerSelection,
     UcbSelection,
@@ -83,9 +83,9 @@ from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 if TYPE_CHECKING:
-    from peer.files.inventory import Inventory
-    from peer.files.live import Live
-    from peer.files.ownership import Ownership
+    from peer.files.deliveries.inventory import Inventory
+    from peer.files.live_fetch import Live
+    from peer.files.deliveries.ownership import Ownership
     from peer.transfer.delta.receiving import DeltaReceiver
 
 TICK_S = 0.1
@@ -470,7 +470,7 @@ class Download:
                 "pieces_doubled": self.swarm.pieces_doubled,
             }
 
-    # -- what connections need (peer.transfer.download.task.Task) ----------------------------------
+    # -- what connections need (peer.transfer.download.connection_owner.Task) ----------------------------------
 
     def wake(self) -> None:
         self.changed.notify_all()

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections import deque
 from typing import TYPE_CHECKING
 
-from peer.files.equal_pieces import EqualPieces
+from peer.files.partials.equal_pieces import EqualPieces
 from tracker_raft.errors import P2PError
 
 if TYPE_CHECKING:
     from peer.content.ranges import Ranges
-    from peer.files.store import PieceFiles
+    from peer.files.partials.piece_files import PieceFiles
     from peer.tasks import Scope
     from peer.transfer.download.downloader import Download
 

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from peer.content.manifest import Manifest
 from peer.content.ranges import Ranges
-from peer.files.store import PieceFiles
+from peer.files.partials.piece_files import PieceFiles
 from peer.tasks import Cancel, Scope, interrupted_by
 from peer.transfer.download.interfaces import Announcer, PieceServer
 from peer.transfer.download.inviting import Inviter

@@ -19,7 +19,7 @@ from peer.transfer.download.interfaces import FindPeers, SomePeers
 from peer.transfer.download.neighbours import Neighbours
 from peer.transfer.download.partial_service import PartialService
 from peer.transfer.download.peer_table import Outlook
-from peer.transfer.download.task import Task
+from peer.transfer.download.connection_owner import Task
 from peer.transfer.swarm.budget import ANSWER_S
 from tracker_raft.errors import P2PError
 from tracker_raft.protocol.records import PeerRecord

@@ -17,7 +17,7 @@ from peer.transfer.download.pipeline import DownloadConnection
 from peer.transfer.download.pool import PeerPool, Target
 from peer.transfer.swarm.known_peers import KnownPeer, KnownPeers
 from peer.transfer.swarm.peer_selection import Candidate, PeerSelection
-from peer.transfer.swarm.places import FEW_PEERS, Load, Places, split
+from peer.transfer.swarm.kept_peers import FEW_PEERS, Load, Places, split
 from peer.transfer.swarm.reach import Dials
 from peer.transfer.swarm.scheduler import Swarm
 from peer.transfer.swarm.zone_order import ZoneOrder

@@ -17,11 +17,11 @@ from typing import TYPE_CHECKING
 from msgspec import Struct
 
 from peer.content.pieces import Run, Span, batches
-from peer.files.store import PieceFiles
+from peer.files.partials.piece_files import PieceFiles
 from peer.limits import DELTA_BYTES_MAX, RUN_BYTES_MAX
 from peer.support.file_buffer import file_buffer
 from peer.transfer.download.connection import BorrowedConnection
-from peer.transfer.download.task import Task
+from peer.transfer.download.connection_owner import Task
 from peer.transfer.protocol import messages
 from peer.transfer.protocol.connection import PeerConnection
 from peer.transfer.protocol.messages import Cancel, GetOutline, GetPieces, Pass

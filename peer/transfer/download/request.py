@@ -31,7 +31,7 @@ def until(deadline_s: Duration | None) -> float | None:
 
 @dataclass(frozen=True)
 class FetchRequest:
-    """The arguments of :meth:`peer.node.Peer.fetch`."""
+    """The arguments of :meth:`peer.peer.Peer.fetch`."""
 
     name: str
     """A name or a content id, as the caller wrote it."""

@@ -32,7 +32,7 @@ from enum import Enum, auto
 from msgspec import Struct, field
 
 from peer.transfer.swarm.budget import Budget
-from peer.transfer.swarm.widening import PEER_CONNECTIONS_MAX
+from peer.transfer.swarm.parallel_connections import PEER_CONNECTIONS_MAX
 
 CONNECTIONS_MAX = 64
 IDLE_MAX = 32

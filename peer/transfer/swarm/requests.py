@@ -68,7 +68,7 @@ class PeerState(Struct, eq=False):
     :func:`~peer.transfer.swarm.rates.distance`."""
     added: int = 0
     """The number of connections to the peer beyond the usual two
-    (:mod:`peer.transfer.swarm.widening`)."""
+    (:mod:`peer.transfer.swarm.parallel_connections`)."""
 
     def connection_rate(self, now_s: float) -> float | None:
         """Return the peer's bytes per second, or one connection's share once some were added."""

@@ -53,7 +53,7 @@ Rules, each tested under its name (``tests/unit/peer/transfer/swarm/test_schedul
   large content in whole blocks if links are fast or this host is short of CPU time, unless a reader
   waits or the peer offers no long runs. On slow links, single pieces spread sooner.
 * **the zone first**: a peer of another zone gets only the requests that
-  :mod:`peer.transfer.swarm.crossing` allows, and first those for pieces that the own zone lacks.
+  :mod:`peer.transfer.swarm.cross_zone` allows, and first those for pieces that the own zone lacks.
 * **wrong bytes ban a peer**: it gets no further request in this download, and the reason is kept.
 * **false announcements**: announcing a piece that does not exist is a protocol violation.
 * **a refusal ends a source**: a peer that answers a request with an error gets no further requests,
@@ -75,7 +75,7 @@ from collections.abc import Collection, Mapping
 from peer.content.pieces import PieceMap
 from peer.content.ranges import Ranges
 from peer.limits import DEFAULT_TUNING, Tuning
-from peer.transfer.swarm.crossing import Crossing, Mode
+from peer.transfer.swarm.cross_zone import Crossing, Mode
 from peer.transfer.swarm.decisions import (
     LOOK_AGAIN_PIECES,
     LOOK_AGAIN_S,

@@ -12,7 +12,7 @@ from peer.content.pieces import PieceMap, Run
 from peer.content.ranges import Ranges
 from peer.limits import DEFAULT_TUNING
 from peer.transfer.swarm.availability import Availability
-from peer.transfer.swarm.crossing import Crossing, Mode, Situation
+from peer.transfer.swarm.cross_zone import Crossing, Mode, Situation
 from peer.transfer.swarm.rates import PieceTime
 from peer.transfer.swarm.requests import OutstandingRequest, PeerState, missing_pieces
 from tracker_raft.errors import BadRequest
@@ -250,7 +250,7 @@ class SwarmState:
         self._preferred = [run, *(old for old in self._preferred if old != run)][:PREFERENCES_MAX]
 
     def watch_zone(self, rank: int, near_bytes: int, patience_s: float, now_s: float) -> bool:
-        """Record how the own zone delivers (:class:`~peer.transfer.swarm.crossing.Situation`).
+        """Record how the own zone delivers (:class:`~peer.transfer.swarm.cross_zone.Situation`).
         Return whether far peers may get other requests than before."""
         crossing, left_bytes, offered_bytes, awaited = self.crossing, min(rank, 1), 0, None
         before = crossing.imports, crossing.mode, crossing.serves_reader

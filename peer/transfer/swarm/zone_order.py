@@ -2,7 +2,7 @@
 
 The trackers list the fetching peers of a zone in the order in which they joined the swarm. Every
 host sees the same order, and a newcomer never displaces anybody. So the first one can bring in the
-whole content (:mod:`peer.transfer.swarm.crossing`), and no peers have to agree on anything.
+whole content (:mod:`peer.transfer.swarm.cross_zone`), and no peers have to agree on anything.
 
 Rules, each tested under its name (``tests/unit/peer/transfer/swarm/test_zone_order.py``):
 

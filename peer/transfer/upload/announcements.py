@@ -21,7 +21,7 @@ from typing import Protocol
 
 from peer.content.pieces import Run
 from peer.content.ranges import Ranges
-from peer.files.shared_files import Content, LosingFiles
+from peer.files.source.shared_files import Content, LosingFiles
 from peer.transfer.protocol.messages import EXCHANGED_MAX
 from peer.transfer.swarm.picker import block_pieces
 from peer.transfer.swarm.zone_order import NO_SELECTION

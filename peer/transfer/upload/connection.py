@@ -17,7 +17,7 @@ from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from peer.content.pieces import Run, Span, joined
-from peer.files.shared_files import Content, LosingFiles, Movable, Unstored
+from peer.files.source.shared_files import Content, LosingFiles, Movable, Unstored
 from peer.limits import DEFAULT_TUNING, DELTA_BYTES_MAX, PEER_PROTOCOL_VERSION, RUN_BYTES_MAX
 from peer.support.boundary import BOUNDARY
 from peer.support.file_buffer import file_buffer

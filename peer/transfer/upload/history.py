@@ -24,7 +24,7 @@ from peer.content.difference import Changes, read_changes
 from peer.content.editing import spliced
 from peer.content.manifest import LIMITS, Manifest, Symlink, decode
 from peer.content.pieces import HASH_BYTES
-from peer.files.shared_files import Content
+from peer.files.source.shared_files import Content
 from peer.transfer.protocol.messages import proof, secret_of
 from tracker_raft.config import MIB
 from tracker_raft.support.bounded import put_newest

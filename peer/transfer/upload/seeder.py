@@ -23,7 +23,7 @@ Rules
 
 Small pieces are read into one buffer and sent together with their header. Larger ones go from the
 page cache to the socket without passing through this process, unless their files may be edited
-meanwhile (:mod:`peer.files.changing_files`).
+meanwhile (:mod:`peer.files.source.changing_files`).
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ from typing import TYPE_CHECKING, cast
 from peer.content.manifest import Manifest
 from peer.content.pieces import Run
 from peer.content.ranges import Ranges
-from peer.files.shared_files import Content
+from peer.files.source.shared_files import Content
 from peer.limits import DEFAULT_TUNING, PeerLimits
 from peer.support.boundary import BOUNDARY
 from peer.support.throttle import Throttle

@@ -9,7 +9,7 @@ from pathlib import Path
 from store_driver import PIECE, fill, store_for
 
 from peer.content.manifest import content_id
-from peer.files.scan import Scanned, scan
+from peer.files.source.scan import Scanned, scan
 from peer.fleet.store.store import ContentStore
 
 

@@ -22,8 +22,8 @@ from waiting import LIMIT_S
 
 from peer import Cancelled, Peer
 from peer.async_peer import AsyncPeer
-from peer.fetching import work
-from peer.files import scan
+from peer.fetching import running_calls
+from peer.files.source import scan
 from peer.fleet.fetching.agent_file import AgentFile
 from peer.transfer.download.arriving import ArrivingFile
 from tracker_raft import Cluster, NotFound, testing
@@ -198,7 +198,7 @@ async def test_cancelling_ends_the_pause_of_a_wait_for_copies(cluster, model, mo
         shared = await one.share(model, "m")
         pauses = calls_of(monkeypatch, asyncio, "sleep")
         await cancelled_when(
-            lambda: any(work.PAUSE_S in arguments for arguments in pauses),
+            lambda: any(running_calls.PAUSE_S in arguments for arguments in pauses),
             one.wait_for_copies(shared.content, 1, poll_s="1h"),
         )
 

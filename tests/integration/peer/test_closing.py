@@ -16,8 +16,8 @@ from waiting import LIMIT_S, wait_until
 
 import peer
 from peer import AsyncPeer, Cancelled, Peer
-from peer.fetching import work
-from peer.files import scan
+from peer.fetching import running_calls
+from peer.files.source import scan
 from peer.transfer.download.arriving import ArrivingFile
 from tracker_raft.errors import LocalError
 
@@ -137,7 +137,7 @@ def test_a_follower_has_ended_when_close_returns(tracker_cluster, tmp_path, monk
 
 @in_loop
 async def test_a_wait_for_copies_ends_in_a_thread_and_in_a_task(world, monkeypatch):
-    monkeypatch.setattr(work, "PAUSE_S", 0.01)
+    monkeypatch.setattr(running_calls, "PAUSE_S", 0.01)
     asked = calls_of(monkeypatch, world.trackers, "peers")
     async with AsyncPeer.around(world.peer()) as bob:
         terms = {"content": world.shared.content, "copies": 5, "poll_s": "1h"}
@@ -151,7 +151,7 @@ async def test_a_wait_for_copies_ends_in_a_thread_and_in_a_task(world, monkeypat
 
 def test_a_callback_of_the_hashing_can_close_the_peer(world, tmp_path, monkeypatch):
     monkeypatch.setattr(scan, "SLICE_BYTES", 1)  # so other threads hash, and call back
-    monkeypatch.setattr(work, "INSIDE_S", LIMIT_S)
+    monkeypatch.setattr(running_calls, "INSIDE_S", LIMIT_S)
     bob = world.peer()
     with pytest.raises(Cancelled, match="nothing was published"):
         bob.share(tmp_path / "film", "again", progress=lambda *_: bob.close())
@@ -161,7 +161,7 @@ def test_a_callback_of_the_hashing_can_close_the_peer(world, tmp_path, monkeypat
 
 @pytest.mark.parametrize("how", ["progress", "on_manifest", "signal"])
 def test_a_close_from_within_a_fetch_stops_serving_and_ends_it(world, tmp_path, monkeypatch, how):
-    monkeypatch.setattr(work, "INSIDE_S", LIMIT_S)
+    monkeypatch.setattr(running_calls, "INSIDE_S", LIMIT_S)
     (tmp_path / "own").write_bytes(b"own")
     bob, listed = world.peer(), []
     own = bob.share(tmp_path / "own")
@@ -183,7 +183,7 @@ def test_a_close_from_within_a_fetch_stops_serving_and_ends_it(world, tmp_path, 
 
 
 def test_close_gives_up_a_callback_that_waits_for_it(world, tmp_path, monkeypatch, caplog):
-    monkeypatch.setattr(work, "WAIT_S", 0.01)
+    monkeypatch.setattr(running_calls, "WAIT_S", 0.01)
     bob, inside, closed = world.peer(), threading.Event(), threading.Event()
     job = world.pool.submit(
         bob.fetch, "film", tmp_path / "copy", progress=lambda _: inside.set() or closed.wait()

@@ -47,4 +47,4 @@ def test_importing_a_package_loads_none_of_its_clients() -> None:
     run = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, timeout=60)
     loaded = set(run.stdout.split())
     assert "tracker_raft.support.exports" in loaded
-    assert not loaded & {"click", "msgpack", "tracker_raft.client", "peer.node"}, loaded
+    assert not loaded & {"click", "msgpack", "tracker_raft.client", "peer.peer"}, loaded

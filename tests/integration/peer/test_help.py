@@ -26,11 +26,11 @@ from tracker_raft import Address, BadRequest, Cluster, Reply, TrackerClient, tes
 from tracker_raft.client.invitations import Invitation
 from tracker_raft.fleet.switch_settings import NameCommand
 from tracker_raft.identity.authority import Authority
-from tracker_raft.identity.join_line import JoinLine
+from tracker_raft.identity.join_token import JoinLine
 from tracker_raft.identity.tickets import _Own
 from tracker_raft.origins.protocol.operations import BindOrigin
 from tracker_raft.protocol.swarm import Invite
-from tracker_raft.server.owners import User
+from tracker_raft.server.session_owners import User
 from tracker_raft.support.http.messages import Request, Response
 
 EVERYDAY = {

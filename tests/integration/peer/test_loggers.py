@@ -5,7 +5,7 @@ from __future__ import annotations
 import subprocess
 import sys
 
-SAYS = "logging.getLogger('peer.files.local_copy').warning('heard'); "
+SAYS = "logging.getLogger('peer.files.deliveries.local_copy').warning('heard'); "
 SAYS += "logging.getLogger('tracker_raft.client').warning('heard too')"
 
 
@@ -24,6 +24,6 @@ def test_nothing_is_logged_unless_the_program_wishes_so() -> None:
 
     assert said(SAYS) == ""
     assert said(f"logging.basicConfig(); {SAYS}").splitlines() == [
-        "WARNING:peer.files.local_copy:heard",
+        "WARNING:peer.files.deliveries.local_copy:heard",
         "WARNING:tracker_raft.client:heard too",
     ]

@@ -13,7 +13,7 @@ from waiting import wait_until
 import peer as package
 from peer import Peer, assembly
 from peer.transfer.announce.lease import PeerLease
-from peer.transfer.announce.place import advertised
+from peer.transfer.announce.listen_address import advertised
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest, Conflict, LocalError, NotFound, NoTracker
 from tracker_raft.settings import Settings

@@ -15,7 +15,7 @@ from hypothesis.stateful import Bundle, RuleBasedStateMachine, consumes, invaria
 from store_driver import PIECE
 
 from peer.content.manifest import content_id
-from peer.files.scan import scan
+from peer.files.source.scan import scan
 from peer.fleet.store.store import ContentStore
 from tracker_raft.errors import LocalError
 

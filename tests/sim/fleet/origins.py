@@ -14,7 +14,7 @@ from unittest.mock import patch
 
 from peer.content.manifest import content_id
 from peer.files.destination import explained
-from peer.files.store import PieceFiles
+from peer.files.partials.piece_files import PieceFiles
 from peer.fleet.agent import bound
 from peer.fleet.agent.drafts import adopt_draft, drop_draft
 from peer.gateways.hub.preheat import placed_repositories

@@ -5,7 +5,7 @@ from __future__ import annotations
 from peer.fleet.agent import assignments, courses, switch_steps, switches, switching
 from peer.fleet.agent.paths import PlacedPaths
 from peer.fleet.agent.switch_steps import SwitchSteps
-from peer.following.lagging import Course
+from peer.following.version_choice import Course
 from tests.sim.fleet import rollout_stories as stories
 from tests.sim.fleet.mutants import Mutant, returns
 from tests.sim.fleet.promises import Promise

@@ -13,7 +13,7 @@ from functools import partial
 from types import SimpleNamespace
 
 from peer.files.destination import explained
-from peer.files.store import PieceFiles
+from peer.files.partials.piece_files import PieceFiles
 from peer.limits import PeerLimits
 from peer.progress import Fetched, Progress
 from peer.transfer.announce.lease import PeerLease

@@ -23,7 +23,7 @@ from waiting import wait_until
 
 from peer import Peer, follow
 from peer.files import failpoints
-from peer.files.scan import scan
+from peer.files.source.scan import scan
 from tracker_raft.client import tracker_client
 from tracker_raft.cluster.local import Cluster
 

@@ -18,7 +18,7 @@ from peer.fleet.store.store import ContentStore
 from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.client.trust.joining import join_cluster
 from tracker_raft.cluster.local import Cluster
-from tracker_raft.identity.join_line import JoinLine
+from tracker_raft.identity.join_token import JoinLine
 
 pytestmark = [pytest.mark.full, pytest.mark.usefixtures("own_machine")]
 

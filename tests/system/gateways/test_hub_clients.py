@@ -21,7 +21,7 @@ from peer import Peer
 from tracker_raft import TrackerClient
 from tracker_raft.client.trust.joining import join_cluster
 from tracker_raft.cluster.local import Cluster
-from tracker_raft.identity.join_line import JoinLine
+from tracker_raft.identity.join_token import JoinLine
 from tracker_raft.origins.protocol.placed_repos import repo_name
 
 pytestmark = pytest.mark.usefixtures("own_machine")

@@ -14,7 +14,7 @@ from tracker_raft.errors import NotFound
 from tracker_raft.fleet.cli.history import print_history
 from tracker_raft.fleet.protocol.agents import AgentReport
 from tracker_raft.fleet.protocol.copies import ready_mark
-from tracker_raft.identity.join_line import JoinLine
+from tracker_raft.identity.join_token import JoinLine
 from tracker_raft.origins.protocol.hashed_files import hashed_draft
 from tracker_raft.origins.protocol.image_names import image_meant
 from tracker_raft.origins.protocol.placed_repos import (

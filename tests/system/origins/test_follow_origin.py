@@ -24,7 +24,7 @@ def _patient(monkeypatch):
 
 @pytest.mark.parametrize("seed", [True, False])
 def test_it_is_read_once_and_then_followed(own_machine, monkeypatch, seed):
-    monkeypatch.setattr("peer.following.looks.RETRY_S", 0.05)
+    monkeypatch.setattr("peer.following.name_lookups.RETRY_S", 0.05)
     told, cancel, copy = queue.Queue(), threading.Event(), own_machine / "copy"
     with (
         Cluster.up(1, data_dir=own_machine / "trackers") as cluster,

@@ -8,7 +8,7 @@
 * Rights: :mod:`.access` and :mod:`.users` admit and revoke keys and people. :mod:`.namespaces` and
   :mod:`.publishers` say who may write which names.
 * The cluster: :mod:`.membership` changes its members, and :mod:`.leadership` its leader.
-  :mod:`.introduction` gives it certificates, and :mod:`.authorities` replaces their issuers.
+  :mod:`.enable_identity` gives it certificates, and :mod:`.authorities` replaces their issuers.
 
 Two modules serve the others. :mod:`.arguments` converts arguments, and :mod:`.pages` reads listings
 page by page.

@@ -15,7 +15,7 @@ from tracker_raft.client.references import check_prefix
 from tracker_raft.client.results import AuditedChange, KeyState, OpenJoinLine
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.errors import Unsupported
-from tracker_raft.identity.join_line import ADDRESSES_MAX, SECRET_BYTES, JoinLine, token_of
+from tracker_raft.identity.join_token import ADDRESSES_MAX, SECRET_BYTES, JoinLine, token_of
 from tracker_raft.identity.signer_trust import SignerTrust
 from tracker_raft.protocol.access import AddToken, Keys, RemoveToken, Revoke, Tokens
 from tracker_raft.protocol.audit import Audit

@@ -11,11 +11,11 @@ from typing import Final
 from tracker_raft.client.calls.namespaces import NamespaceCalls
 from tracker_raft.client.calls.writing import WritingCalls
 from tracker_raft.client.transport.deadline import Deadline
-from tracker_raft.client.trust import listing
+from tracker_raft.client.trust import publisher_lists
 from tracker_raft.client.trust.decision import signers_of
 from tracker_raft.client.trust.delegation import Pinned, end_of, signer_of
 from tracker_raft.client.trust.known_signers import KnownLists
-from tracker_raft.client.trust.listing import NOT_SIGNED, ListChange
+from tracker_raft.client.trust.publisher_lists import NOT_SIGNED, ListChange
 from tracker_raft.client.trust.verification import clusters_of, genuine
 from tracker_raft.errors import (
     Forbidden,
@@ -73,7 +73,7 @@ class PublisherCalls(WritingCalls, NamespaceCalls):
         """
         check_namespace(namespace)
         *given, roots = (
-            [*map(listing.check_given, signers_of(keys))]
+            [*map(publisher_lists.check_given, signers_of(keys))]
             for keys in (publishers, owners, remove, void, signed_by)
         )
         deadline = self._deadline(deadline_s)
@@ -95,14 +95,14 @@ class PublisherCalls(WritingCalls, NamespaceCalls):
         stored = self.publisher_lists(namespace, deadline_s=end.rest())
         base = None
         if roots or not anew:
-            base = listing.base_of(pins.update(namespace), genuine(stored), clusters, own, roots)
+            base = publisher_lists.base_of(pins.update(namespace), genuine(stored), clusters, own, roots)
         if base is None:
             unsigned = Signature(0, cluster, b"", 0)
             before = PublisherList(namespace, unsigned, frozenset([own]), frozenset(), {})
         elif own in base.newest.owners:
             before = base.newest
         elif anew:
-            before = listing.changed(base.newest, ListChange(owners=[own]), 0, cluster)
+            before = publisher_lists.changed(base.newest, ListChange(owners=[own]), 0, cluster)
         else:
             raise Forbidden(
                 f"your key {own[:16]} is no owner in the list of {namespace!r}. {NOT_SIGNED}. Ask "
@@ -112,9 +112,9 @@ class PublisherCalls(WritingCalls, NamespaceCalls):
         if not all(any(k.startswith(one) for k in among) for keys in given for one in keys):
             among += [one.key for one in self.namespace_members(namespace, deadline_s=end.rest())]
             among += self.unlisted_keys(namespace, deadline_s=end.rest())
-        change = ListChange(*([listing.whole_key(one, among) for one in keys] for keys in given))
+        change = ListChange(*([publisher_lists.whole_key(one, among) for one in keys] for keys in given))
         stored_ms = stored[-1].time_ms if stored else 0
-        keys = listing.changed(before, change, self._signed.unsigned(0).time_ms, cluster)
+        keys = publisher_lists.changed(before, change, self._signed.unsigned(0).time_ms, cluster)
         new = self._signed.list_of(keys, before.version + 1, max(before.time_ms, stored_ms))
         anew = bool(stored) and (base is None or own not in stored[-1].owners)
         self.call(
@@ -136,7 +136,7 @@ class PublisherCalls(WritingCalls, NamespaceCalls):
         pinned = end_of(self.publisher_lists(namespace, deadline_s=end.rest()), clusters)
         found = {}
         for reference, record in self._bindings(namespace, end):
-            for one in listing.signatures_of(record):
+            for one in publisher_lists.signatures_of(record):
                 if pinned is None or not pinned.verdict(signer_of(one, clusters), one.time_ms):
                     found[one.signer] = f"signed {reference}"
         for member in self.namespace_members(namespace, deadline_s=end.rest()):
@@ -173,17 +173,17 @@ class PublisherCalls(WritingCalls, NamespaceCalls):
             if target.publishers_ms:
                 chain = self.publisher_lists(namespace_of(name), deadline_s=end.rest())
             assert self._signed is not None
-            new = [*listing.signatures_of(target), self._signed.unsigned(version)]
+            new = [*publisher_lists.signatures_of(target), self._signed.unsigned(version)]
         except P2PError:
             return ""
         if chain and not target.signature:
             return f"hosts will refuse {reference}: v{version} is not signed"
-        before = [listing.signatures_of(one) for one in seen]
+        before = [publisher_lists.signatures_of(one) for one in seen]
         if dict(target.tags).get(tag) == version:  # the tag keeps its signature
             new = before[-1]
         clusters = clusters_of(self.identity)
         trusts_cluster = self.identity.signer_trust is SignerTrust.CLUSTER
-        return listing.tag_warning(reference, new, before, chain, clusters, trusts_cluster)
+        return publisher_lists.tag_warning(reference, new, before, chain, clusters, trusts_cluster)
 
     def signer_refusal(
         self, name: str, tags: str | Sequence[str] = (), *, deadline_s: Duration | None = None
@@ -204,10 +204,10 @@ class PublisherCalls(WritingCalls, NamespaceCalls):
             with suppress(NotFound):
                 records.append(self.lookup(f"{name}@{tag}", deadline_s=end.rest()))
         chain = self.publisher_lists(namespace_of(name), deadline_s=end.rest())
-        return listing.signer_refusal(
+        return publisher_lists.signer_refusal(
             name,
             self._signed.unsigned(0),
-            [one for record in records for one in listing.signatures_of(record)],
+            [one for record in records for one in publisher_lists.signatures_of(record)],
             end_of(genuine(chain), clusters_of(self.identity)),
             self.identity.signer_trust is SignerTrust.CLUSTER,
         )

@@ -2,7 +2,7 @@
 
 * :mod:`.verification` checks the signature of a name, and :mod:`.decision` decides whether to
   believe its signer. :mod:`.known_signers` remembers the signers that this user has believed.
-* :mod:`.delegation` decides which list of publishers a host follows, and :mod:`.listing` what an
+* :mod:`.delegation` decides which list of publishers a host follows, and :mod:`.publisher_lists` what an
   owner signs as the next list.
 * :mod:`.signed_writes` signs writes, and :mod:`.contention` repeats one that lost to another
   writer.

@@ -47,7 +47,7 @@ from tracker_raft.errors import (
 )
 from tracker_raft.identity import credentials, known_founding, signer_trust
 from tracker_raft.identity.credentials import Credentials, Trust
-from tracker_raft.identity.join_line import ADDRESSES_MAX, JoinLine
+from tracker_raft.identity.join_token import ADDRESSES_MAX, JoinLine
 from tracker_raft.identity.locking import locked
 from tracker_raft.identity.principal import AccessRole
 from tracker_raft.identity.protection import offer

@@ -15,7 +15,7 @@ from tracker_raft.client.trust.joining import (
 from tracker_raft.config import ID_RULE, NODE_ID
 from tracker_raft.errors import BadRequest, Conflict, LocalError
 from tracker_raft.identity.credentials import Credentials
-from tracker_raft.identity.join_line import JoinLine
+from tracker_raft.identity.join_token import JoinLine
 from tracker_raft.identity.own_clusters import own_name
 from tracker_raft.settings import joined_identity, record_joined
 from tracker_raft.support.arguments import checked

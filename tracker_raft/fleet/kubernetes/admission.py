@@ -17,7 +17,7 @@ from tracker_raft.fleet.kubernetes.api import KubernetesApi, Secret
 from tracker_raft.fleet.kubernetes.decisions import EMPTY, TRACKERS_SECRET, FirstStart
 from tracker_raft.fleet.kubernetes.restoring import rules, volume
 from tracker_raft.identity.credentials import Credentials
-from tracker_raft.identity.join_line import JoinLine
+from tracker_raft.identity.join_token import JoinLine
 from tracker_raft.identity.locking import locked
 from tracker_raft.raft.startup.data_directory import cluster_in
 

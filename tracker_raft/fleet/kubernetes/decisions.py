@@ -22,7 +22,7 @@ from typing import Final
 
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest
-from tracker_raft.identity.join_line import JoinLine
+from tracker_raft.identity.join_token import JoinLine
 from tracker_raft.identity.principal import AccessRole
 
 TRACKERS_SECRET: Final = "p2p-join"

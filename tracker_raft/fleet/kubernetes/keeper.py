@@ -31,7 +31,7 @@ from tracker_raft.fleet.kubernetes.decisions import LineChange
 from tracker_raft.fleet.kubernetes.restoring import rules
 from tracker_raft.identity import credentials, signer_trust
 from tracker_raft.identity.credentials import Credentials
-from tracker_raft.identity.join_line import JoinLine
+from tracker_raft.identity.join_token import JoinLine
 from tracker_raft.identity.principal import AccessRole
 from tracker_raft.origins import shared_layers
 from tracker_raft.support.system import init

@@ -21,7 +21,7 @@ from tracker_raft.machine.part import StatePart
 from tracker_raft.machine.snapshot.digest import Digest
 from tracker_raft.machine.snapshot.table import Table
 from tracker_raft.protocol.changes import Place
-from tracker_raft.protocol.reasons import Pressure, Reason
+from tracker_raft.protocol.deletion_rules import Pressure, Reason
 from tracker_raft.protocol.retention import Tag
 from tracker_raft.versions import Features
 

@@ -43,7 +43,7 @@ from tracker_raft.fleet.protocol.staging import (
     unexpected,
 )
 from tracker_raft.machine.names import record as naming
-from tracker_raft.machine.names.about import about_of, meta_in, with_descent, with_parent
+from tracker_raft.machine.names.version_info import about_of, meta_in, with_descent, with_parent
 from tracker_raft.machine.names.descent import Descent
 from tracker_raft.machine.names.history import ChangeHistory
 from tracker_raft.machine.names.record import Version, VersionHistory

@@ -1,6 +1,6 @@
 """Lists the trackers' reasons why a host's copy of a version stays. Pure.
 
-:mod:`tracker_raft.protocol.reasons` says what overrides each. Nothing here knows what wants a
+:mod:`tracker_raft.protocol.deletion_rules` says what overrides each. Nothing here knows what wants a
 copy gone.
 """
 
@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from tracker_raft.protocol.reasons import Reason
+from tracker_raft.protocol.deletion_rules import Reason
 
 
 class Copy(NamedTuple):

@@ -198,7 +198,7 @@ class ReadRanks(Operation, frozen=True):
     """Read what it would cost if the sender's agent evicted these contents for ``room_for``.
 
     Reply: ``{"copies": [{"rank": int, "surplus": bool}...]}``, in the order of ``contents``.
-    :mod:`tracker_raft.protocol.reasons` has the ranks. Only ``release_copies`` permits an
+    :mod:`tracker_raft.protocol.deletion_rules` has the ranks. Only ``release_copies`` permits an
     eviction.
     """
 
@@ -237,7 +237,7 @@ class ReadReasons(Operation, frozen=True):
     """Read why these contents stay on ``agent``, or without any, why its first copies do.
 
     Reply: ``{"copies": [{"content", "name", "reasons": [text...]}...]}``. ``name`` is ``NAME@vN``,
-    or empty if it is unpublished. :mod:`tracker_raft.protocol.reasons` has the words.
+    or empty if it is unpublished. :mod:`tracker_raft.protocol.deletion_rules` has the words.
     """
 
     agent: str

@@ -32,7 +32,7 @@ import msgpack
 from tracker_raft.config import MachineLimits
 from tracker_raft.errors import Compacted
 from tracker_raft.machine.names import record as naming
-from tracker_raft.machine.names.about import about_of, shown
+from tracker_raft.machine.names.version_info import about_of, shown
 from tracker_raft.machine.names.checks import check_change
 from tracker_raft.machine.names.record import UNSIGNED, Version
 from tracker_raft.machine.part import StatePart

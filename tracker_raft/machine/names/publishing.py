@@ -16,7 +16,7 @@ from typing import Any, Final
 from tracker_raft.errors import P2PError
 from tracker_raft.machine.access.audit import AuditTrail
 from tracker_raft.machine.applied import Outcome
-from tracker_raft.machine.names.about import abouts_of
+from tracker_raft.machine.names.version_info import abouts_of
 from tracker_raft.machine.names.record import NewName
 from tracker_raft.machine.names.registry import Registry
 from tracker_raft.machine.sessions import SessionTable

@@ -28,8 +28,8 @@ from typing import Any, Final, NamedTuple
 import msgpack
 
 from tracker_raft.errors import BadRequest, Conflict, NotFound, Outdated
-from tracker_raft.machine.names import about as described
-from tracker_raft.machine.names.about import About, meta_in
+from tracker_raft.machine.names import version_info as described
+from tracker_raft.machine.names.version_info import About, meta_in
 from tracker_raft.protocol.batches import NewFile
 from tracker_raft.protocol.files import Publish
 from tracker_raft.protocol.records import FileRecord

@@ -40,7 +40,7 @@ from tracker_raft.machine.access.accounts import Account, AccountTable
 from tracker_raft.machine.access.namespaces import View
 from tracker_raft.machine.legacy import retention7
 from tracker_raft.machine.names import record as naming
-from tracker_raft.machine.names.about import About, about_of, add_to_wire
+from tracker_raft.machine.names.version_info import About, about_of, add_to_wire
 from tracker_raft.machine.names.backed_up import BackedUp
 from tracker_raft.machine.names.checks import check_files
 from tracker_raft.machine.names.content_index import ContentIndex
@@ -74,7 +74,7 @@ from tracker_raft.protocol.fields import split_reference, split_version
 from tracker_raft.protocol.files import List, Publish, Remove
 from tracker_raft.protocol.name_patterns import NamePattern
 from tracker_raft.protocol.namespaces import namespace_of
-from tracker_raft.protocol.reasons import Pressure, Reason, standing
+from tracker_raft.protocol.deletion_rules import Pressure, Reason, standing
 from tracker_raft.protocol.records import TAGS_MAX, FileRecord
 from tracker_raft.protocol.retention import TRIMMED_MAX, Tag, Untag
 from tracker_raft.protocol.signatures import are_for_first_versions, time_of

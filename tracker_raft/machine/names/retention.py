@@ -1,7 +1,7 @@
 """Lists the reasons why a version stays, and remembers the contents that retention has dropped,
 from cluster version 8 on. Pure.
 
-:mod:`tracker_raft.protocol.reasons` says what overrides each reason.
+:mod:`tracker_raft.protocol.deletion_rules` says what overrides each reason.
 
 A store frees a version only on the proof in :class:`DroppedContents`. That the trackers do not know
 a version proves nothing, because they may be new, or restored from an old backup.
@@ -21,7 +21,7 @@ from tracker_raft.machine.snapshot.digest import Digest
 from tracker_raft.machine.snapshot.keyed import KeyedRows
 from tracker_raft.machine.snapshot.table import Row, Table
 from tracker_raft.protocol.fields import check_name
-from tracker_raft.protocol.reasons import Reason
+from tracker_raft.protocol.deletion_rules import Reason
 
 DROPPED_MAX: Final = 16_384
 """The number of dropped contents that are remembered. Stores evict older ones for room."""

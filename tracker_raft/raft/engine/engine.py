@@ -24,8 +24,8 @@ from tracker_raft.config import RaftTiming
 from tracker_raft.errors import Unsupported
 from tracker_raft.protocol.wire import Message
 from tracker_raft.raft.engine import filters
-from tracker_raft.raft.engine.fast_path import LEADS, LogMotion
-from tracker_raft.raft.engine.library import syncobj
+from tracker_raft.raft.engine.replication import LEADS, LogMotion
+from tracker_raft.raft.engine.patched_pysyncobj import syncobj
 from tracker_raft.raft.log.journal import SegmentJournal
 from tracker_raft.raft.membership import configuration
 from tracker_raft.support.system import real_time as time

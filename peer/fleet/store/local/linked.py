@@ -12,7 +12,7 @@ from pathlib import Path
 
 from peer.content.manifest import Kind, parents_of
 from peer.files.removal import directories_below, files_below
-from peer.files.scan import Scanned
+from peer.files.source.scan import Scanned
 from peer.fleet.store.file_times import is_marked
 from peer.fleet.store.store import ContentStore
 from peer.progress import Fetched

@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import Final, Literal, NamedTuple
 
 from peer.content.manifest import FileEntry, Kind, parents_of
-from peer.files.scan import Scanned
+from peer.files.source.scan import Scanned
 from peer.fleet.store.disk import Disk
 from peer.fleet.store.file_times import STORED_NS, is_marked
 from peer.reading.checked_file import DamagedFile, PublishedFile

@@ -13,7 +13,7 @@ from machine_client import MachineClient
 
 from peer import Peer, assembly
 from peer.cli import group, piping
-from peer.files.partial import allocated_bytes
+from peer.files.partials.partial import allocated_bytes
 from peer.reading import window
 from peer.transfer.download.arriving import ArrivingFile
 

@@ -11,7 +11,7 @@ from origins.origin_world import NAME, quick_world
 from peer import Kind, Peer, assembly
 from peer.cli import group
 from peer.fetching.destinations import kind_of
-from peer.files.scan import scan
+from peer.files.source.scan import scan
 from tracker_raft.errors import BadRequest, LocalError
 from tracker_raft.protocol.records import FileRecord
 

@@ -13,7 +13,7 @@ from waiting import LIMIT_S, bytes_at, wait_until
 
 import peer
 from peer import Peer
-from peer.files.scan import scan
+from peer.files.source.scan import scan
 from peer.fleet.following import loaded_copy
 from peer.fleet.store.local import directory
 from peer.fleet.store.store import ContentStore

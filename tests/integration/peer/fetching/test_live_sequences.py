@@ -16,8 +16,8 @@ from faulty_steps import FaultySteps, Killed
 from further_cases import extended
 from live_folders import lab_in
 
-from peer.files import merging
-from peer.files.leftovers import remove_leftovers
+from peer.files.deliveries import merging
+from peer.files.partials.leftovers import remove_leftovers
 from tracker_raft.errors import LocalError
 
 PATHS = ["a", "b", "c", "d", "d/e", "d/f", "d/g/h", "i/j"]

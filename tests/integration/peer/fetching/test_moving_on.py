@@ -15,7 +15,7 @@ from peer import Cancelled, NoSource, Peer
 from peer.fetching import left_partials, moving_on
 from peer.fetching.resolver import Resolver
 from peer.files.destination import part_path
-from peer.files.partial import if_abandoned
+from peer.files.partials.partial import if_abandoned
 from peer.reading.streaming import stream
 from peer.reading.window import WindowFile
 from peer.transfer.download.request import DownloadOptions, FetchRequest

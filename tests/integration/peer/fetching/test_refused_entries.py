@@ -10,12 +10,14 @@ from destinations import ANN, BOB, as_user, download, needs_root, open_directory
 from edited_trees import LARGE, described, edited, inodes, published
 from live_folders import lab_in
 
-from peer.files import names, refusals, volume
+from peer.files import names
+from peer.files.deliveries import refusals
+from peer.files import volume
 from peer.files.destination import NoSpace, part_path
-from peer.files.live import Live, Room
-from peer.files.ownership import Ownership
-from peer.files.partial import Partial
-from peer.files.written import WrittenVersions
+from peer.files.live_fetch import Live, Room
+from peer.files.deliveries.ownership import Ownership
+from peer.files.partials.partial import Partial
+from peer.files.deliveries.delivered_versions import WrittenVersions
 from peer.transfer.download.downloader import NoSource
 from tracker_raft.errors import LocalError
 
@@ -218,7 +220,7 @@ def test_nothing_arrives_that_the_full_disk_cannot_record(lab, monkeypatch):
     lab.update()
     lab.publish(WORK | {"notes": "two"})
     with monkeypatch.context() as patch, pytest.raises(LocalError, match="No space left"):
-        patch.setattr("peer.files.written.write_whole", full)
+        patch.setattr("peer.files.deliveries.delivered_versions.write_whole", full)
         lab.update()
     lab.publish(third := WORK | {"notes": "three"})
     lab.update()

@@ -15,14 +15,15 @@ from waiting import LIMIT_S, wait_until
 
 from peer import Cancelled, NoSource, Peer
 from peer.fetching import moving_on
-from peer.files import resume, touches
-from peer.files.partial import is_held
-from peer.files.store import PieceFiles
+from peer.files.partials import resume
+from peer.files.partials import outside_writes
+from peer.files.partials.partial import is_held
+from peer.files.partials.piece_files import PieceFiles
 from peer.fleet.fetching.through_agent import AgentFetch
 from peer.following import catching_up, superseded
 from peer.transfer.download import arriving
 from peer.transfer.download.downloader import Download
-from peer.transfer.watching import settling, watcher
+from peer.sharing import settling, watcher
 
 pytestmark = [pytest.mark.full, pytest.mark.tracker_cluster(nodes=1)]
 FILM = random.Random(1).randbytes(3 * 512 * 1024 + 1)
@@ -120,7 +121,7 @@ def office(tracker_cluster, tmp_path, monkeypatch):
     monkeypatch.setattr(moving_on, "PATIENCE_S", 0.01)
     monkeypatch.setattr(moving_on, "PATIENCE_MAX_S", NEVER)
     monkeypatch.setattr(catching_up, "PATIENCE_S", NEVER)
-    monkeypatch.setattr(touches, "_COARSE_NS", 2**63)
+    monkeypatch.setattr(outside_writes, "_COARSE_NS", 2**63)
     with small_pieces(), ExitStack() as ends:
         yield Office(tmp_path, ends, monkeypatch)
 

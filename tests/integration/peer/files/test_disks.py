@@ -7,7 +7,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from peer.files.disks import Disk, Mounted
+from peer.files.source.disks import Disk, Mounted
 
 pytestmark = [pytest.mark.full, pytest.mark.skipif(os.geteuid() != 0, reason="needs root")]
 

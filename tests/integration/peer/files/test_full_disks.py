@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from store_driver import PIECE, fill, listing, make_tree, store_for
 
-from peer.files.scan import scan
+from peer.files.source.scan import scan
 from tracker_raft.errors import LocalError
 
 

@@ -3,8 +3,8 @@
 import pytest
 
 from peer.files.open_files import OpenFiles
-from peer.files.scan import scan
-from peer.files.shared_files import MovingFiles, SharedFiles
+from peer.files.source.scan import scan
+from peer.files.source.shared_files import MovingFiles, SharedFiles
 from tracker_raft.errors import Busy, Damaged
 
 

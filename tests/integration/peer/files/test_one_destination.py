@@ -60,7 +60,7 @@ def test_one_that_holds_it_is_waited_for(tmp_path: Path, ends: str) -> None:
     trackers, source, copy = FakeClient(), tmp_path / "source", tmp_path / "copy"
     source.write_bytes(os.urandom(SIZE))
     waits, cancel = Waits(), threading.Event()
-    log = logging.getLogger("peer.files.local_copy")
+    log = logging.getLogger("peer.files.deliveries.local_copy")
     log.addHandler(waits)
     try:
         with (

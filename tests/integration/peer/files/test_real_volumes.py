@@ -32,15 +32,15 @@ from waiting import LIMIT_S, wait_until
 from peer.content.manifest import content_id
 from peer.fetching.left_partials import clear_left_partials
 from peer.files import failpoints
-from peer.files.delivery import whole_file
+from peer.files.deliveries.delivery import whole_file
 from peer.files.destination import part_path
 from peer.files.final_name import give_name
-from peer.files.keeping import finish_killed_merge
-from peer.files.leftovers import remove_leftovers
-from peer.files.live import Live
-from peer.files.local_copy import LocalCopy
-from peer.files.partial import BeingFetched, is_held
-from peer.files.scan import scan
+from peer.files.deliveries.keep_user_edits import finish_killed_merge
+from peer.files.partials.leftovers import remove_leftovers
+from peer.files.live_fetch import Live
+from peer.files.deliveries.local_copy import LocalCopy
+from peer.files.partials.partial import BeingFetched, is_held
+from peer.files.source.scan import scan
 from peer.fleet.store.store import ContentStore
 from tracker_raft.errors import LocalError
 from tracker_raft.support.system.own_files import write_whole
@@ -320,7 +320,7 @@ def test_a_peer_that_stalls_does_not_delay_the_delivery(folder, tmp_path, monkey
             stalled.set()
             resumed.wait()
 
-    monkeypatch.setattr("peer.files.read_gate.WAIT_S", 2 * LIMIT_S)
+    monkeypatch.setattr("peer.files.partials.read_gate.WAIT_S", 2 * LIMIT_S)
     with (
         closing(store_for(scanned, folder / "copy")) as store,
         world_in(tmp_path) as world,
@@ -468,7 +468,7 @@ def test_new_files_get_the_modes_of_cp_and_private_ones_stay_private(folder, tmp
 def test_each_file_of_a_large_update_is_synced_on_any_fuse_mount(folder, tmp_path, monkeypatch):
     copy(version(tmp_path, "one", "a"), folder / "copy")
     synced = []
-    monkeypatch.setattr("peer.files.syncing.SYNCED_ENTRIES_MAX", 1)
+    monkeypatch.setattr("peer.files.deliveries.syncing.SYNCED_ENTRIES_MAX", 1)
     monkeypatch.setattr(os, "fsync", lambda fd: synced.append(Path(f"/dev/fd/{fd}").resolve().name))
     copy(version(tmp_path, "two", "a", "b", "c"), folder / "copy")
     assert {"a", "b", "c"} <= set(synced)

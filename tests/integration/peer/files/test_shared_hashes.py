@@ -12,7 +12,7 @@ from waiting import wait_until
 
 from peer import Peer, assembly
 from peer.cli.group import main
-from peer.files import hash_cache
+from peer.files.source import hash_cache
 
 HOUR_NS = 3600 * 10**9
 

@@ -23,14 +23,17 @@ from edited_trees import (
 from fake_client import FakeClient
 
 from peer import Peer
-from peer.files import inventory, resume, scan, stamps
+from peer.files.deliveries import inventory
+from peer.files.partials import resume
+from peer.files.source import scan
+from peer.files.deliveries import stamps
 
 UPDATE = """
 import sys
 from pathlib import Path
-from peer.files.ownership import Ownership
-from peer.files.scan import scan
-from peer.files.written import WrittenVersions
+from peer.files.deliveries.ownership import Ownership
+from peer.files.source.scan import scan
+from peer.files.deliveries.delivered_versions import WrittenVersions
 from peer.fleet.store.copying import copy_out
 source, dest = map(Path, sys.argv[1:3])
 (written := WrittenVersions(dest)).load()

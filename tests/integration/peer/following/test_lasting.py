@@ -23,7 +23,7 @@ pytestmark = pytest.mark.tracker_cluster(nodes=1, fresh=True)
 @pytest.fixture
 def hasty(tracker_cluster, monkeypatch):
     """A peer for which each outage is longer than the deadline of a call."""
-    monkeypatch.setattr("peer.following.lasting.START_S", 0.2)
+    monkeypatch.setattr("peer.following.outages.START_S", 0.2)
     with TrackerClient(deadline_s=2) as client, peer.Peer(client=client) as host:
         yield host
 

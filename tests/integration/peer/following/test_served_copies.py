@@ -16,9 +16,10 @@ from waiting import wait_until
 
 import peer
 from peer.cli.follow import follow as command
-from peer.files.partial import Partial
-from peer.following import follow, looks
-from peer.following.offer import Offer
+from peer.files.partials.partial import Partial
+from peer.following import follow
+from peer.following import name_lookups
+from peer.following.serve_policy import Offer
 from peer.following.options import FollowOptions
 from peer.following.replaced import ReplacedInPlace
 from peer.transfer.announce.service import SharingService
@@ -158,7 +159,7 @@ def test_a_failed_delivery_leaves_nothing_served(share, bob, copy, monkeypatch):
         raise LocalError("the disk is full")
 
     share()
-    monkeypatch.setattr("peer.files.merging.give_name", fail)
+    monkeypatch.setattr("peer.files.deliveries.merging.give_name", fail)
     with pytest.raises(LocalError, match="is full"), followed(bob, copy, seed=True):
         pass
     assert not bob.fetcher.sources.service.contents
@@ -175,7 +176,7 @@ def test_a_restart_serves_again_while_the_owner_is_away(share, bob, copy):
 def test_an_offline_start_serves_once_the_trackers_are_back(
     share, tracker_cluster, copy, monkeypatch
 ):
-    monkeypatch.setattr("peer.following.lasting.START_S", 0.2)
+    monkeypatch.setattr("peer.following.outages.START_S", 0.2)
     with share() as shared, peer.follow("m", copy) as versions:
         next(versions)
     with TrackerClient() as client, peer.Peer(client=client) as bob, ExitStack() as ends:
@@ -203,7 +204,7 @@ def test_a_refusal_ends_even_a_seed(share, bob, copy, monkeypatch):
     share()
     with closing(follow("m", copy, peer=bob, client=bob.client, seed=True)) as versions:
         first = next(versions)
-        monkeypatch.setattr("peer.following.looks.Looks.wait", refuse)
+        monkeypatch.setattr("peer.following.name_lookups.Looks.wait", refuse)
         with pytest.raises(Forbidden):
             next(versions)
     assert not first.is_serving
@@ -300,7 +301,7 @@ def test_a_live_copy_outlasts_a_disk_without_any_room(share, bob, copy, monkeypa
         lock(partial)
 
     monkeypatch.setattr(Partial, "lock", full)
-    monkeypatch.setattr(looks, "RETRY_S", 0.01)
+    monkeypatch.setattr(name_lookups, "RETRY_S", 0.01)
     with followed(bob, copy):
         wait_until(lambda: described(copy) == FILES, "all files have arrived")
     assert not failures

@@ -11,12 +11,12 @@ from edited_trees import LARGE, OLD, edited, published
 from store_driver import PIECE
 from waiting import wait_until
 
-from peer.files.inventory import Inventory
+from peer.files.deliveries.inventory import Inventory
 from peer.files.open_files import OpenFiles
-from peer.files.scan import scan
-from peer.files.stamps import file_clock_after, file_clock_ns
-from peer.following import unedited
-from peer.following.unedited import Unedited
+from peer.files.source.scan import scan
+from peer.files.deliveries.stamps import file_clock_after, file_clock_ns
+from peer.following import intact_pieces
+from peer.following.intact_pieces import Unedited
 from peer.tasks import path_events
 from tracker_raft.errors import Unavailable
 
@@ -29,7 +29,7 @@ def top(tmp_path):
 
 @pytest.fixture
 def files(top, monkeypatch):
-    monkeypatch.setattr(unedited, "AGAIN_BYTES_S", math.inf)
+    monkeypatch.setattr(intact_pieces, "AGAIN_BYTES_S", math.inf)
     with closing(OpenFiles(8)) as opened, closing(Unedited(top, opened, lambda: None)) as one:
         yield one
 
@@ -37,13 +37,13 @@ def files(top, monkeypatch):
 @pytest.fixture
 def hashed(top, monkeypatch):
     """The paths of the files that were hashed."""
-    paths, real = [], unedited._hashed
+    paths, real = [], intact_pieces._hashed
 
     def counted(source, *more):
         paths.append(os.path.relpath(source.path, top))
         return real(source, *more)
 
-    monkeypatch.setattr(unedited, "_hashed", counted)
+    monkeypatch.setattr(intact_pieces, "_hashed", counted)
     return paths
 
 
@@ -131,8 +131,8 @@ def test_a_new_version_costs_only_the_files_that_it_changes(files, top, hashed):
 
 def test_a_start_hashes_only_what_the_fetch_has_not_recorded(files, top, hashed, monkeypatch):
     monkeypatch.setenv("P2P_HASH_CACHE", str(top.with_name("hashes")))
-    monkeypatch.setattr("peer.files.inventory.are_reliable", lambda top: True)
-    monkeypatch.setattr("peer.files.inventory.show_writes", lambda *_: True)
+    monkeypatch.setattr("peer.files.deliveries.inventory.are_reliable", lambda top: True)
+    monkeypatch.setattr("peer.files.deliveries.inventory.show_writes", lambda *_: True)
     manifest = manifest_of(top)
     inventory = Inventory(top, manifests={manifest.id: manifest})
     assert not any(inventory.absent_and_different(manifest, lambda: None, needs_all=True))
@@ -143,7 +143,7 @@ def test_a_start_hashes_only_what_the_fetch_has_not_recorded(files, top, hashed,
 
 
 def test_a_file_that_keeps_changing_rests_between_two_hashings(files, top, hashed, monkeypatch):
-    monkeypatch.setattr(unedited, "AGAIN_BYTES_S", 1)
+    monkeypatch.setattr(intact_pieces, "AGAIN_BYTES_S", 1)
     files.turn_to(manifest_of(top))
     lost(files)
     (top / "large").write_text(LARGE + "more")

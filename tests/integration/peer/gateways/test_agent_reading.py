@@ -19,7 +19,7 @@ from tuning import tune
 from waiting import LIMIT_S, wait_until
 
 from peer import Peer
-from peer.files.store import PieceFiles
+from peer.files.partials.piece_files import PieceFiles
 from peer.fleet.agent.bound import BoundNames
 from peer.gateways import lookups
 from peer.gateways.http.bound import BoundFiles

@@ -9,7 +9,7 @@ import pytest
 from fleet import content_store_driver
 from gateways.adapters import GATEWAYS, OVER_HTTP, WITH_AGENT, Failed, Missing, site_in
 
-from peer.files.store import PieceFiles
+from peer.files.partials.piece_files import PieceFiles
 
 NAME = "team/set"
 DATA = random.Random(7).randbytes(1_300_000)

@@ -15,7 +15,7 @@ from waiting import wait_until
 
 from peer import Peer
 from peer.gateways.reader import AgentReader
-from peer.node import agent_and_store_of, fetcher_of
+from peer.peer import agent_and_store_of, fetcher_of
 from peer.reading import on_demand
 from peer.reading.reader import Reader
 from peer.transfer.download.downloader import Download

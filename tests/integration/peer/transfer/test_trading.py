@@ -27,8 +27,8 @@ from waiting import LIMIT_S, wait_until
 from peer.content.manifest import content_id
 from peer.content.pieces import Run, Span
 from peer.content.ranges import Ranges
-from peer.files.scan import scan
-from peer.files.store import PieceFiles
+from peer.files.source.scan import scan
+from peer.files.partials.piece_files import PieceFiles
 from peer.limits import DEFAULT_TUNING, PEER_PROTOCOL_VERSION
 from peer.support import throttle
 from peer.transfer.announce.lease import PeerLease

@@ -27,7 +27,7 @@ from tracker_raft.errors import P2PError
 from tracker_raft.identity import credentials
 from tracker_raft.identity.authority import Authority
 from tracker_raft.identity.credentials import Credentials, Trust, read
-from tracker_raft.identity.join_line import JoinLine
+from tracker_raft.identity.join_token import JoinLine
 from tracker_raft.identity.principal import AccessRole
 from tracker_raft.protocol.signatures import Signature
 from tracker_raft.settings import PieceEncryption

@@ -27,7 +27,7 @@ from tracker_raft import (
     Unsupported,
 )
 from tracker_raft.cluster.single_trackers import own_trackers
-from tracker_raft.identity.join_line import JoinLine
+from tracker_raft.identity.join_token import JoinLine
 from tracker_raft.node import tracker as composition
 from tracker_raft.settings import last_recorded
 from tracker_raft.testing import placeholder

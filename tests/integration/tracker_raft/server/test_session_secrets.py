@@ -14,7 +14,7 @@ from tracker_driver import WAIT_S, Client, Serving, serving
 
 from tracker_raft.client.transport import requester
 from tracker_raft.machine.tracker_machine import TrackerMachine
-from tracker_raft.server import owners
+from tracker_raft.server import session_owners
 
 SECRET = b"s" * 32
 HASH = sha256(SECRET).digest()
@@ -106,8 +106,8 @@ def test_what_a_connection_remembers_is_bounded(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Broken: a client that uses many sessions makes a tracker's memory grow without end."""
-    assert owners.PROVEN_MAX
-    monkeypatch.setattr(owners, "PROVEN_MAX", 3)
+    assert session_owners.PROVEN_MAX
+    monkeypatch.setattr(session_owners, "PROVEN_MAX", 3)
 
     async def story(tracker: Serving) -> None:
         client = await tracker.client()

@@ -15,7 +15,7 @@ from tests.sim.fleet.versions import read
 from tracker_raft.errors import Conflict
 from tracker_raft.machine.names import backed_up
 from tracker_raft.protocol.backups import BeginBackup, NoteBackup
-from tracker_raft.protocol.reasons import RULES, Pressure, Reason, Rule
+from tracker_raft.protocol.deletion_rules import RULES, Pressure, Reason, Rule
 from tracker_raft.protocol.retention import SetRetention
 from tracker_raft.versions import NEWEST
 

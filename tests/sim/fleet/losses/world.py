@@ -7,7 +7,7 @@ from types import SimpleNamespace
 from unittest.mock import patch
 
 from peer.content.manifest import content_id
-from peer.files.scan import scan
+from peer.files.source.scan import scan
 from peer.fleet.agent.dropped import DroppedVersions
 from peer.fleet.pushing import run
 from peer.fleet.store import arrivals

@@ -15,7 +15,7 @@ from typing import Any, Final, NamedTuple
 from peer.fleet.agent.switch_steps import SwitchSteps
 from peer.fleet.agent.switching import Name, Step, is_superseded, needs_turn, steps_for
 from peer.fleet.store.local.journal import Entry
-from peer.following.lagging import Course, Seen, next_course
+from peer.following.version_choice import Course, Seen, next_course
 from peer.tasks import Cancel
 from peer.tasks.scope import Closing
 from tests.sim.fleet.model.trackers import NAME, Write, write_of

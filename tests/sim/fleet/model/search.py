@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Iterator
 from typing import Any, NamedTuple
 
-from peer.following.lagging import Course
+from peer.following.version_choice import Course
 from tests.sim.fleet.model import promises
 from tests.sim.fleet.model.agents import Agent, Known, Taken
 from tests.sim.fleet.model.scenarios import Scenario

@@ -13,7 +13,7 @@ from functools import cache
 from typing import Any, Final, NamedTuple
 
 from peer.fleet.pushing.ownership import has_failed
-from peer.following.lagging import Course
+from peer.following.version_choice import Course
 from tests.sim.fleet.model.agents import ENDED, LOST, Agent, Taken
 from tests.sim.fleet.model.trackers import BARE, HOUR_MS, NAME, Trackers, write_of
 from tracker_raft.errors import Conflict

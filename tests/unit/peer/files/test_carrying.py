@@ -10,10 +10,11 @@ from copy import replace
 import pytest
 
 from peer.content.manifest import FileEntry, Kind, Manifest
-from peer.files import resume, touches
-from peer.files.leftovers import Relay
-from peer.files.partial import PartialChanged
-from peer.files.store import PieceFiles
+from peer.files.partials import resume
+from peer.files.partials import outside_writes
+from peer.files.partials.leftovers import Relay
+from peer.files.partials.partial import PartialChanged
+from peer.files.partials.piece_files import PieceFiles
 
 PIECE = 16 * 1024
 A, B, C = (random.Random(seed).randbytes(3 * PIECE + 5) for seed in range(3))
@@ -36,7 +37,7 @@ class Fetch:
         self.copy, self.relay, self.read = top / "copy", Relay(), []
         read = resume._read
         monkeypatch.setattr(resume, "_read", lambda *one: self.read.append(one) or read(*one))
-        monkeypatch.setattr(touches, "_COARSE_NS", 2**63)
+        monkeypatch.setattr(outside_writes, "_COARSE_NS", 2**63)
 
     def begin(self, files, manifest=None, **options):
         manifest = manifest or manifest_of(files)
@@ -136,7 +137,7 @@ def test_damage_that_the_last_check_has_found_is_not_trusted(fetch):
 @pytest.mark.parametrize("why", ["coarse times", "verify"])
 def test_everything_is_read_where_stamps_do_not_count(fetch, monkeypatch, why):
     if why == "coarse times":
-        monkeypatch.setattr(touches, "_COARSE_NS", 1)
+        monkeypatch.setattr(outside_writes, "_COARSE_NS", 1)
     fetch.give_up({"a": A})
     with closing(fetch.begin(files := {"a": A, "b": b"b"}, verify=why == "verify")) as store:
         assert fetch.fill(store, files) == 1

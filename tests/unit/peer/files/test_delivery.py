@@ -22,9 +22,9 @@ from destinations import (
     version,
 )
 
-from peer.files import syncing
-from peer.files.delivery import whole_file
-from peer.files.scan import scan
+from peer.files.deliveries import syncing
+from peer.files.deliveries.delivery import whole_file
+from peer.files.source.scan import scan
 from peer.gateways.hub.cache import _link_blob
 from tracker_raft.errors import LocalError
 

@@ -27,9 +27,9 @@ from peer.files.destination import (
 )
 from peer.files.final_name import give_name
 from peer.files.names import check_names, look_alikes
-from peer.files.scan import Scanned, scan
-from peer.files.store import PieceFiles
-from peer.files.swapping import swap
+from peer.files.source.scan import Scanned, scan
+from peer.files.partials.piece_files import PieceFiles
+from peer.files.deliveries.swapping import swap
 from tracker_raft.errors import LocalError
 from tracker_raft.support.system import syscalls
 

@@ -12,10 +12,10 @@ import pytest
 from store_driver import PIECE, fill, listing, make_tree, store_for
 from waiting import wait_until
 
-from peer.files import store as store_module
-from peer.files import touches
-from peer.files.partial import PartialChanged
-from peer.files.scan import scan
+from peer.files.partials import piece_files as store_module
+from peer.files.partials import outside_writes
+from peer.files.partials.partial import PartialChanged
+from peer.files.source.scan import scan
 from tracker_raft.support.system.write_watch import WriteWatch
 
 NOBODY = 65534
@@ -45,7 +45,7 @@ def test_an_update_removes_a_read_only_tree(home, monkeypatch, mode, mounted):
     for directory in ("deep/er", "deep"):
         (copy / directory).chmod(mode)
     if mounted:
-        monkeypatch.setattr("peer.files.steps.is_filled", lambda path: path == copy)
+        monkeypatch.setattr("peer.files.deliveries.rename_plan.is_filled", lambda path: path == copy)
     else:
         copy.chmod(0o555)
     store = store_for(scanned, copy, update=True)
@@ -154,7 +154,7 @@ def hashed_at_the_end(store):
 def test_untouched_files_are_hashed_again_only_on_request(
     tmp_path, monkeypatch, fine_clock, watched_min, open_files_max, verify, pieces
 ):
-    monkeypatch.setattr(touches, "WATCHED_BYTES_MIN", watched_min)
+    monkeypatch.setattr(outside_writes, "WATCHED_BYTES_MIN", watched_min)
     scanned = make_tree(tmp_path / "source")
     store = store_for(scanned, tmp_path / "copy", verify=verify, open_files_max=open_files_max)
     fill(store, scanned)
@@ -174,7 +174,7 @@ def test_only_the_touched_file_of_a_resumed_partial_is_hashed_again(tmp_path, fi
 
 @pytest.mark.parametrize("lacks", ["a fine clock", "a watch"])
 def test_files_without_reliable_signs_are_hashed_again(tmp_path, monkeypatch, lacks):
-    monkeypatch.setattr(touches, "WATCHED_BYTES_MIN", 0)
+    monkeypatch.setattr(outside_writes, "WATCHED_BYTES_MIN", 0)
     monkeypatch.setattr(store_module, "has_coarse_time", lambda status: lacks == "a fine clock")
     if lacks == "a watch":
         monkeypatch.setattr(WriteWatch, "add", lambda *_: False)
@@ -190,7 +190,7 @@ def test_later_writes_hide_no_change(tmp_path, monkeypatch, when, open_files_max
     (tmp_path / "source").write_bytes(data := random.Random(1).randbytes(3 * PIECE))
     scanned, write = scan(tmp_path / "source", piece_bytes=PIECE), store_module.write_all
     if when == "during a write":
-        monkeypatch.setattr(touches, "WATCHED_BYTES_MIN", 0)
+        monkeypatch.setattr(outside_writes, "WATCHED_BYTES_MIN", 0)
     with closing(store_for(scanned, tmp_path / "copy", open_files_max=open_files_max)) as store:
         store.put(list(scanned.manifest.pieces.spans(0, 1)), memoryview(data))
         if when == "during a write":

@@ -5,10 +5,10 @@ import shutil
 
 import pytest
 
-from peer.files.changes import change_since
-from peer.files.offered import list_path
-from peer.files.scan import hashed, scan
-from peer.files.selection import Selection
+from peer.files.source.changes import change_since
+from peer.files.source.offered import list_path
+from peer.files.source.scan import hashed, scan
+from peer.files.source.selection import Selection
 from tracker_raft.errors import BadRequest, P2PError
 
 TREE = ("a.bin", "x1", "data/a.bin", "data/raw/r.bin", "src/data/a.bin", "src/deep/er/a.log")

@@ -12,9 +12,9 @@ from store_driver import fill, make_tree, store_for
 from waiting import wait_until
 
 from peer.files.open_files import OpenFiles
-from peer.files.partial import remove_left
-from peer.files.scan import Scanned, scan
-from peer.files.shared_files import SharedFiles
+from peer.files.partials.partial import remove_left
+from peer.files.source.scan import Scanned, scan
+from peer.files.source.shared_files import SharedFiles
 from peer.tasks import Scope
 from peer.transfer.announce.file_monitor import FileMonitor
 from tracker_raft.errors import Damaged

@@ -23,8 +23,8 @@ from destinations import (
 )
 from store_driver import fill, listing, store_for
 
-from peer.files.leftovers import remove_leftovers
-from peer.files.partial import BeingFetched
+from peer.files.partials.leftovers import remove_leftovers
+from peer.files.partials.partial import BeingFetched
 from tracker_raft.errors import LocalError
 
 both_kinds = pytest.mark.parametrize("paths", [(), ("f",)], ids=["file", "tree"])

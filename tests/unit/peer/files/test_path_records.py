@@ -5,9 +5,9 @@ import os
 import pytest
 from edited_trees import published
 
-from peer.files import records
-from peer.files.records import note_destination, note_shared, record_directory, was_shared
-from peer.files.written import WrittenVersions
+from peer.files.deliveries import records
+from peer.files.deliveries.records import note_destination, note_shared, record_directory, was_shared
+from peer.files.deliveries.delivered_versions import WrittenVersions
 
 
 @pytest.fixture(autouse=True)

@@ -5,10 +5,10 @@ import shlex
 
 import pytest
 
-from peer.files.changes import change_since
-from peer.files.offered import list_path
-from peer.files.scan import hashed
-from peer.files.selection import Selection
+from peer.files.source.changes import change_since
+from peer.files.source.offered import list_path
+from peer.files.source.scan import hashed
+from peer.files.source.selection import Selection
 from tracker_raft import BadRequest, new_secret
 
 CREDENTIALS = [

@@ -12,9 +12,9 @@ from store_driver import PIECE, fill, make_tree, store_for
 
 from peer.content.manifest import Kind, Symlink
 from peer.files import mounts
-from peer.files import scan as scan_module
-from peer.files.hash_cache import stamps_of
-from peer.files.scan import scan, share_name
+from peer.files.source import scan as scan_module
+from peer.files.source.hash_cache import stamps_of
+from peer.files.source.scan import scan, share_name
 from tracker_raft.errors import BadRequest, LocalError, TooLarge
 
 

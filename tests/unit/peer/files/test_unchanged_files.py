@@ -32,11 +32,16 @@ from edited_trees import (
 from waiting import LIMIT_S
 
 from peer.content.file_filter import patterns_of
-from peer.files import failpoints, inventory, known_files, resume, stamps, turns
+from peer.files import failpoints
+from peer.files.deliveries import inventory
+from peer.files.deliveries import known_files
+from peer.files.partials import resume
+from peer.files.deliveries import stamps
+from peer.files.deliveries import delivery_lock
 from peer.files.destination import NoSpace
-from peer.files.ownership import Ownership
-from peer.files.partial import PartialChanged
-from peer.files.written import WrittenVersions
+from peer.files.deliveries.ownership import Ownership
+from peer.files.partials.partial import PartialChanged
+from peer.files.deliveries.delivered_versions import WrittenVersions
 from tracker_raft.errors import Damaged
 from tracker_raft.support.system import locks, syscalls
 
@@ -500,7 +505,7 @@ def test_two_updates_at_once_leave_one_whole_version(tmp_path, monkeypatch):
 
 
 def test_a_lock_of_another_program_on_the_directory_holds_up_no_update(dest, monkeypatch):
-    monkeypatch.setattr(turns, "WAIT_MAX_S", math.inf)
+    monkeypatch.setattr(delivery_lock, "WAIT_MAX_S", math.inf)
     with locks.locked(os.open(dest.place, os.O_RDONLY)):
         dest.get(new := edited(OLD, EDITS["one file"]))
     assert described(dest.place) == new

@@ -17,9 +17,9 @@ from store_driver import PIECE, fill, listing, make_tree, store_for
 from waiting import LIMIT_S, wait_until
 
 from peer.files.destination import check_destination, explained, part_path
-from peer.files.leftovers import existing_partial, pass_on, remove_leftovers
-from peer.files.partial import BeingFetched, is_held
-from peer.files.scan import scan
+from peer.files.partials.leftovers import existing_partial, pass_on, remove_leftovers
+from peer.files.partials.partial import BeingFetched, is_held
+from peer.files.source.scan import scan
 from peer.files.volume import local_volume, volume_at
 from peer.fleet.following.shelf import _directory_for
 from tracker_raft.cli.common import error_text
@@ -191,7 +191,7 @@ def has_open_file(directory, *_):
 
 def test_a_directory_on_a_share_is_renamed_between_two_uploads(tree_on_a_share, monkeypatch):
     store = tree_on_a_share
-    monkeypatch.setattr("peer.files.read_gate.WAIT_S", LIMIT_S)
+    monkeypatch.setattr("peer.files.partials.read_gate.WAIT_S", LIMIT_S)
     monkeypatch.setattr(os, "rename", failing(errno.EACCES, os.rename, has_open_file))
 
     def upload():
@@ -208,7 +208,7 @@ def test_a_directory_on_a_share_is_renamed_between_two_uploads(tree_on_a_share, 
 
 
 def test_a_stalled_read_does_not_stop_a_fetch(tree_on_a_share, monkeypatch):
-    monkeypatch.setattr("peer.files.read_gate.WAIT_S", 0.0)
+    monkeypatch.setattr("peer.files.partials.read_gate.WAIT_S", 0.0)
     with tree_on_a_share.open(0):
         tree_on_a_share.finish()
     assert listing(tree_on_a_share.destination) == ["large"]

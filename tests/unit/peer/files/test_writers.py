@@ -5,10 +5,11 @@ import sys
 
 import pytest
 
-from peer.files import hash_cache, writers
-from peer.files.changes import change_since
-from peer.files.listing import walk
-from peer.files.scan import hashed
+from peer.files.source import hash_cache
+from peer.files.source import writers
+from peer.files.source.changes import change_since
+from peer.files.source.listing import walk
+from peer.files.source.scan import hashed
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs leases")
 

@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 
 import pytest
 
-from peer.files.partial import BeingFetched
+from peer.files.partials.partial import BeingFetched
 from peer.support.counters import DownloadCounts, FetchCounters
 from peer.transfer.download.downloader import Cancelled, NoSource
 from tracker_raft.errors import LocalError

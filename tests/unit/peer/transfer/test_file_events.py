@@ -8,11 +8,11 @@ from collections import Counter
 import pytest
 from waiting import wait_until
 
-from peer.files import scan
-from peer.files.offered import list_path
+from peer.files.source import scan
+from peer.files.source.offered import list_path
 from peer.files.open_files import OpenFiles
-from peer.files.selection import Selection
-from peer.files.shared_files import SharedFiles
+from peer.files.source.selection import Selection
+from peer.files.source.shared_files import SharedFiles
 from peer.tasks import Scope
 from peer.transfer.announce import file_events, file_monitor
 from peer.transfer.announce.equal_copies import EqualCopies

@@ -10,7 +10,7 @@ import pytest
 from tracker_raft.cli.access import _typed_line
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest
-from tracker_raft.identity.join_line import JoinLine
+from tracker_raft.identity.join_token import JoinLine
 
 MEANT = JoinLine((Address("fd00::1", 7000), Address("n2", 7000)), bytes(range(32)), b"\xfb" * 20)
 LINE = str(MEANT)

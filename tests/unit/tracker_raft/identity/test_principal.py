@@ -4,7 +4,7 @@ import pytest
 
 from tracker_raft.errors import BadRequest, Forbidden
 from tracker_raft.identity import rights
-from tracker_raft.identity.join_line import JoinLine
+from tracker_raft.identity.join_token import JoinLine
 from tracker_raft.identity.principal import AccessRole, Principal
 from tracker_raft.protocol.operation_list import BY_NAME
 

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from tracker_raft import BadRequest, SignerTrust, new_secret
-from tracker_raft.identity.join_line import SCHEME
+from tracker_raft.identity.join_token import SCHEME
 from tracker_raft.identity.secret import PREFIX, read_secret
 
 SECRET = new_secret()

@@ -3,7 +3,7 @@
 Agents that free their disks on their own could all drop the same version, so each one asks first.
 This module only gathers the facts and names the pressure.
 :mod:`~tracker_raft.fleet.machine.reasons` turns the facts into reasons, and the table of
-:mod:`tracker_raft.protocol.reasons` decides.
+:mod:`tracker_raft.protocol.deletion_rules` decides.
 """
 
 from __future__ import annotations
@@ -15,10 +15,10 @@ from typing import Final, NamedTuple
 from tracker_raft.fleet.machine.attempts import Attempt
 from tracker_raft.fleet.machine.copies.state import CopyState
 from tracker_raft.fleet.machine.reasons import Copy, copy_reasons
-from tracker_raft.machine.names.about import descent_in
+from tracker_raft.machine.names.version_info import descent_in
 from tracker_raft.machine.names.retention import version_reasons
 from tracker_raft.origins.protocol.hashed_files import MIRROR_NAMESPACE
-from tracker_raft.protocol.reasons import Pressure, Rank, Reason, Worth, standing, worth_of
+from tracker_raft.protocol.deletion_rules import Pressure, Rank, Reason, Worth, standing, worth_of
 from tracker_raft.protocol.records import FileRecord
 
 NAMES_MAX: Final = 16

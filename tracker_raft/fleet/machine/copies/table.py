@@ -40,7 +40,7 @@ from tracker_raft.machine.names.registry import Registry
 from tracker_raft.machine.snapshot.digest import Digest
 from tracker_raft.machine.snapshot.table import Table
 from tracker_raft.machine.swarm.swarm_table import SwarmTable
-from tracker_raft.protocol.reasons import in_order
+from tracker_raft.protocol.deletion_rules import in_order
 from tracker_raft.versions import Features
 
 KEPT_MAX: Final = 100_000

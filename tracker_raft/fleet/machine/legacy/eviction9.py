@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from tracker_raft.fleet.machine.attempts import Attempt
 from tracker_raft.fleet.machine.copies.eviction import NAMES_MAX, Eviction, Need, Purpose
-from tracker_raft.protocol.reasons import Pressure, Reason, standing
+from tracker_raft.protocol.deletion_rules import Pressure, Reason, standing
 
 
 class Eviction9(Eviction):

@@ -5,7 +5,7 @@ from __future__ import annotations
 from tracker_raft.fleet.machine.rollouts.table import RolloutTable
 from tracker_raft.machine.names.registry import Registry
 from tracker_raft.machine.names.retention import Uses
-from tracker_raft.protocol.reasons import Reason
+from tracker_raft.protocol.deletion_rules import Reason
 from tracker_raft.versions import Features
 
 

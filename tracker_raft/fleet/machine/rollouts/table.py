@@ -53,14 +53,14 @@ from tracker_raft.fleet.protocol.releases import ReleaseState
 from tracker_raft.fleet.protocol.rollouts import ReportRunning, SkipHost
 from tracker_raft.fleet.protocol.turns import ReportTurn, TurnStep
 from tracker_raft.machine.access.namespaces import NamespaceTable
-from tracker_raft.machine.names.about import meta_in
+from tracker_raft.machine.names.version_info import meta_in
 from tracker_raft.machine.names.registry import Registry
 from tracker_raft.machine.names.retention import Uses
 from tracker_raft.machine.snapshot.digest import Digest
 from tracker_raft.machine.snapshot.table import Table
 from tracker_raft.protocol.access import Actor
 from tracker_raft.protocol.meta import meta_text
-from tracker_raft.protocol.reasons import Reason
+from tracker_raft.protocol.deletion_rules import Reason
 from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.output.units import first_few
 from tracker_raft.versions import Features

@@ -36,7 +36,7 @@ from peer.fleet.store.store import ContentStore
 from peer.gateways.host import HostAgent
 from peer.gateways.http import responses
 from peer.limits import DEFAULT_TUNING
-from peer.node import fetcher_of
+from peer.peer import fetcher_of
 from peer.support.http_thread import HttpThread
 from peer.tasks import Scope
 from peer.transfer.download.arriving import AHEAD_PIECES

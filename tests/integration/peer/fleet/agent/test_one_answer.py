@@ -14,7 +14,7 @@ from waiting import LIMIT_S, wait_until
 
 import peer
 from peer import following
-from peer.files.scan import scan
+from peer.files.source.scan import scan
 from peer.fleet.agent.guard import note_holder
 from peer.fleet.agent.paths import PlacedPaths
 from peer.fleet.agent_socket import events
@@ -26,7 +26,7 @@ from peer.fleet.store.local.link_history import LinkHistory
 from peer.fleet.store.local.links import Links
 from peer.fleet.store.local.location import advertised
 from peer.fleet.store.store import ContentStore
-from peer.following import looks
+from peer.following import name_lookups
 from peer.following.options import FollowOptions
 from peer.tasks import Cancel
 from tracker_raft.errors import NotFound, NotTrusted, Unavailable
@@ -233,14 +233,14 @@ def test_a_follower_gets_each_move_of_the_link(host):
 def test_a_waiting_follower_notices_a_change_of_its_link(host, monkeypatch, change, sees):
     """With a watch, no poll and no end of a pause could tell it."""
     for name in ("RETRY_S", "PAUSE_MAX_S"):
-        monkeypatch.setattr(looks, name, 3600.0)
-    monkeypatch.setattr(looks, "LINK_CHECKS", 1 if sees else 10**6)
+        monkeypatch.setattr(name_lookups, name, 3600.0)
+    monkeypatch.setattr(name_lookups, "LINK_CHECKS", 1 if sees else 10**6)
     if not sees:
         monkeypatch.setattr(Inotify, "add", lambda *_: -1)
-    reads, linked = [], looks.Looks.linked
-    monkeypatch.setattr(looks.Looks, "linked", lambda own: (linked(own), reads.append(1))[0])
+    reads, linked = [], name_lookups.Looks.linked
+    monkeypatch.setattr(name_lookups.Looks, "linked", lambda own: (linked(own), reads.append(1))[0])
     options = FollowOptions(TAG, host.site.directory / "followed")
-    one = looks.Looks(host.job.fetcher, host.site.trackers, options, stop := Cancel(), print)
+    one = name_lookups.Looks(host.job.fetcher, host.site.trackers, options, stop := Cancel(), print)
     with closing(one), ThreadPoolExecutor() as pool, ExitStack() as ends:
         ends.callback(stop.set)
         assert one.look(bool).record.content == host.one.content

@@ -25,7 +25,7 @@ from store_driver import PIECE
 from waiting import bytes_at, wait_until
 
 from peer import Peer
-from peer.files.scan import scan
+from peer.files.source.scan import scan
 from peer.fleet.agent import paths
 from peer.fleet.agent.wakeups import Wakeups
 from peer.fleet.fetching.host import Host as JobHost

@@ -7,7 +7,7 @@ import pytest
 
 import peer
 from peer.content.manifest import content_id
-from peer.files.scan import scan
+from peer.files.source.scan import scan
 from peer.fleet.agent.dropped import DroppedVersions
 from peer.fleet.cli.doctor import diagnose_agent
 from peer.fleet.pushing.keeping import fitting, misfit

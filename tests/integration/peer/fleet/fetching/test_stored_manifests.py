@@ -13,7 +13,7 @@ from peer_world import QUICK
 from waiting import LIMIT_S
 
 from peer import Peer
-from peer.files.scan import scan
+from peer.files.source.scan import scan
 from peer.fleet.store.local.location import advertised
 from peer.fleet.store.store import ContentStore
 

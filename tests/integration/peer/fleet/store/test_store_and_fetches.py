@@ -18,7 +18,7 @@ from peer_world import PIECE, World, world_in
 from store_driver import make_tree
 
 from peer.files import failpoints
-from peer.files.scan import scan
+from peer.files.source.scan import scan
 from peer.fleet.store.store import ContentStore
 from peer.transfer.download.downloader import DownloadOptions
 
@@ -27,7 +27,7 @@ import sys
 from pathlib import Path
 from fleet.content_store_driver import put
 from peer.fleet.store.store import ContentStore
-from peer.files.scan import scan
+from peer.files.source.scan import scan
 top = Path(sys.argv[1])
 store = ContentStore(top / "store", limit_bytes=100_000)
 put(store, scan(top / "new", piece_bytes=16384), "models/new")

@@ -11,7 +11,7 @@ from origins.registries import Registry
 from waiting import wait_until
 
 from bench.harness.hub import FakeHub
-from peer.files.store import PieceFiles
+from peer.files.partials.piece_files import PieceFiles
 from peer.fleet.agent.causes import code_of
 from peer.fleet.pushing import run, served
 from peer.fleet.pushing.request import NotPushed, PushRequest

@@ -8,7 +8,7 @@ import pytest
 from waiting import LIMIT_S, wait_until
 
 from peer import Peer
-from peer.fetching.work import PeerClosed
+from peer.fetching.running_calls import PeerClosed
 from peer.transfer.announce import holders, other_seeders
 
 pytestmark = [pytest.mark.full, pytest.mark.tracker_cluster(nodes=1)]

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from peer import Peer
-from peer.transfer.announce.place import parse_bind
+from peer.transfer.announce.listen_address import parse_bind
 from peer.transfer.announce.service import SHARED_PORTS
 from tracker_raft.cluster.local import Cluster
 from tracker_raft.config import Address

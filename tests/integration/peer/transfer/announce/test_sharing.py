@@ -14,7 +14,7 @@ from peer_world import no_source
 from waiting import wait_until
 
 from peer import Peer
-from peer.files import scan
+from peer.files.source import scan
 from peer.transfer.announce import publishing
 from tracker_raft.errors import BadRequest, Conflict, NotFound
 from tracker_raft.protocol.batches import BATCH_FILES_MAX

@@ -7,9 +7,9 @@ import pytest
 from peer_world import PIECE, QUICK, Gate, world_in
 from waiting import LIMIT_S, wait_until
 
-from peer.transfer.swarm import widening
+from peer.transfer.swarm import parallel_connections
 from peer.transfer.swarm.known_peers import FRUITLESS_MAX
-from peer.transfer.swarm.widening import Widening
+from peer.transfer.swarm.parallel_connections import Widening
 
 
 @pytest.fixture
@@ -50,7 +50,7 @@ def test_added_connections_get_requests_and_end_without_loss(world, wanted):
 def test_a_peer_without_a_place_for_more_is_not_given_up(world, wanted, monkeypatch):
     refusals = []
     monkeypatch.setattr(Widening, "step_back", lambda _, now_s: refusals.append(now_s))
-    monkeypatch.setattr(widening, "MEASURE_S", 0.0)
+    monkeypatch.setattr(parallel_connections, "MEASURE_S", 0.0)
     wanted[0] = 2
     limits = replace(QUICK, serve_connections_max=2)
     content = world.seed(world.random_file(128), "seeder", limits=limits)

@@ -12,10 +12,10 @@ from waiting import wait_until
 
 from peer import Peer
 from peer.content.ranges import Ranges
-from peer.files import writeback
-from peer.files.equal_pieces import EqualPieces
-from peer.files.scan import scan
-from peer.files.store import PieceFiles
+from peer.files.partials import writeback
+from peer.files.partials.equal_pieces import EqualPieces
+from peer.files.source.scan import scan
+from peer.files.partials.piece_files import PieceFiles
 from peer.tasks import Scope
 from peer.transfer.download.partial_service import PartialService
 

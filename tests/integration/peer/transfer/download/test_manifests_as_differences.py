@@ -21,11 +21,11 @@ from peer.transfer.download.downloader import DownloadOptions
 from peer.transfer.download.request import FetchRequest
 from peer.transfer.protocol.channel import Channel
 from peer.transfer.protocol.messages import GetManifest
-from peer.transfer.swarm.need import PIECES_PER_PEER
+from peer.transfer.swarm.peers_needed import PIECES_PER_PEER
 from peer.transfer.upload import connection as upload
 from peer.transfer.upload import history
 from peer.transfer.upload.history import ManifestHistory
-from peer.transfer.watching import settling
+from peer.sharing import settling
 
 FILES = 40
 WHOLE_BYTES = 40 * FILES

@@ -22,8 +22,8 @@ from waiting import LIMIT_S, wait_until
 
 from peer.content.ranges import Ranges
 from peer.files.open_files import OpenFiles
-from peer.files.scan import scan
-from peer.files.shared_files import SharedFiles
+from peer.files.source.scan import scan
+from peer.files.source.shared_files import SharedFiles
 from peer.limits import PeerLimits
 from peer.transfer.download.downloader import Download
 from peer.transfer.download.partial_service import PartialService

@@ -15,8 +15,8 @@ from peer_world import PIECE, QUICK, Gate, no_source, no_stall_before, world_in
 from waiting import LIMIT_S, wait_until
 
 from peer.files.open_files import OpenFiles
-from peer.files.scan import scan
-from peer.files.shared_files import SharedFiles
+from peer.files.source.scan import scan
+from peer.files.source.shared_files import SharedFiles
 from peer.transfer.download import downloader
 from peer.transfer.download import pool as pool_module
 from peer.transfer.download.pool import PeerPool

@@ -18,8 +18,8 @@ from tuning import tune
 from waiting import LIMIT_S
 
 from peer.content.manifest import content_id
-from peer.files.scan import SourceFile, scan
-from peer.files.shared_files import SharedFiles
+from peer.files.source.scan import SourceFile, scan
+from peer.files.source.shared_files import SharedFiles
 from peer.limits import DEFAULT_TUNING
 from peer.progress import Fetched
 from peer.transfer.download.downloader import NoSource

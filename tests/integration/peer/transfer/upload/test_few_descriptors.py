@@ -17,8 +17,8 @@ SEEDER = f"""
 import resource, sys
 from pathlib import Path
 from peer.files.open_files import OpenFiles
-from peer.files.scan import scan
-from peer.files.shared_files import SharedFiles
+from peer.files.source.scan import scan
+from peer.files.source.shared_files import SharedFiles
 from peer.transfer.upload.seeder import Seeder
 from tracker_raft.config import Address
 

@@ -221,7 +221,7 @@ def test_a_fetch_outlives_its_tickets_and_an_outage(
     """Broken: a download that takes longer than a ticket lasts stops in the middle, or one stops
     with the trackers."""
     # Each ticket may let all requests in flight pass, and pieces must be left after the last.
-    monkeypatch.setattr("peer.transfer.swarm.widening.PEER_CONNECTIONS_MAX", 2)
+    monkeypatch.setattr("peer.transfer.swarm.parallel_connections.PEER_CONNECTIONS_MAX", 2)
     tune(monkeypatch, run_bytes_target=1, lengthens_runs=False)  # a piece for each request
     (tmp_path / "f").write_bytes(os.urandom(96 * MIB))
     started, left = list[Download](), list[float]()

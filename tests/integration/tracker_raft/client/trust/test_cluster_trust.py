@@ -16,7 +16,7 @@ from tracker_raft.client.trust.verification import Verification
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest, Damaged
 from tracker_raft.fleet.protocol.failure_codes import FailureCode, is_caused_by
-from tracker_raft.identity.join_line import JoinLine, secret_in
+from tracker_raft.identity.join_token import JoinLine, secret_in
 from tracker_raft.identity.signer_trust import FILE_NAME, SignerTrust
 
 

@@ -35,7 +35,7 @@ from tracker_raft.fleet.kubernetes.decisions import (
 )
 from tracker_raft.identity import credentials
 from tracker_raft.identity.credentials import Credentials
-from tracker_raft.identity.join_line import JoinLine
+from tracker_raft.identity.join_token import JoinLine
 from tracker_raft.identity.principal import AccessRole
 from tracker_raft.origins.protocol.hashed_files import MIRROR_NAMESPACE
 from tracker_raft.origins.shared_layers import close_mirror

@@ -10,7 +10,7 @@ from virtual_runner import Pending
 
 from peer.fleet.agent.reconciler import SOURCELESS_S
 from peer.fleet.store.store import ContentStore
-from peer.following.lagging import Course, Seen, next_course
+from peer.following.version_choice import Course, Seen, next_course
 from peer.transfer.download.downloader import Cancelled
 from tracker_raft.errors import LocalError, NotTrusted
 from tracker_raft.fleet.protocol.rollouts import ReportSwitch

@@ -8,7 +8,7 @@ from peer.transfer.download.downloader import NO_PEER
 from tracker_raft.fleet.client.calls.turns import _one_line
 from tracker_raft.fleet.client.staying import Staying, way_to_make_room
 from tracker_raft.fleet.protocol.agents import MESSAGE_BYTES_MAX
-from tracker_raft.protocol.reasons import Reason
+from tracker_raft.protocol.deletion_rules import Reason
 
 PLACE = "/home/ann/.cache/p2p-cluster/" + "ü" * 60
 TRUST = f"`p2p-cluster path {'m' * 70}@stable --signed-by {'0' * 16}`"

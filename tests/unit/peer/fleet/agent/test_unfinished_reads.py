@@ -6,7 +6,7 @@ import pytest
 
 from peer.content.manifest import content_id
 from peer.files.destination import part_path
-from peer.files.scan import scan
+from peer.files.source.scan import scan
 from peer.fleet.agent import transfers
 from peer.fleet.agent.drafts import UnfinishedReads, adopt_draft
 from peer.fleet.agent.fetches import ContentFetch

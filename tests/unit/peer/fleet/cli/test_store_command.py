@@ -11,7 +11,7 @@ from click.testing import CliRunner, Result
 from fleet.content_store_driver import put, random_file, stored_files
 
 from peer.cli.group import main
-from peer.files.scan import scan
+from peer.files.source.scan import scan
 from peer.fleet.store.local.bindings import Bindings
 from peer.fleet.store.local.versions import VersionPaths
 from peer.fleet.store.store import ContentStore

@@ -4,7 +4,7 @@ import os
 
 import pytest
 
-from peer.files.scan import scan
+from peer.files.source.scan import scan
 from peer.fleet.delta import pushed_files
 
 

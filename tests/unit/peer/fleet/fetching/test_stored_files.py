@@ -10,7 +10,7 @@ from machine_client import MachineClient
 
 from peer import Peer
 from peer.fleet.store.store import ContentStore
-from peer.node import agent_and_store_of, fetcher_of
+from peer.peer import agent_and_store_of, fetcher_of
 from peer.reading.reader import Reader
 
 

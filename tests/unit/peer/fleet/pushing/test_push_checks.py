@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from peer.files.listing import walk
+from peer.files.source.listing import walk
 from peer.fleet.pushing import NotPushed, Push, PushRequest, checks, run
 from tracker_raft.errors import LocalError, NoTracker
 from tracker_raft.fleet.client.results import AgentRecord, Rollout, RolloutHost

@@ -15,7 +15,7 @@ from store_driver import PIECE, make_tree
 from waiting import LIMIT_S
 
 from peer.content.manifest import content_id
-from peer.files.scan import scan
+from peer.files.source.scan import scan
 from peer.fleet.agent.fetches import ContentFetch
 from peer.fleet.agent.transfers import PeerTransfers
 from peer.fleet.store import bases, copying, reserve

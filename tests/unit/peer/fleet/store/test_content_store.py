@@ -14,7 +14,7 @@ from fleet.store_copies import copy_to
 from store_driver import PIECE, fill, listing, make_tree, store_for
 
 from peer.content.manifest import content_id
-from peer.files.scan import scan
+from peer.files.source.scan import scan
 from peer.fleet.store.disk import Disk
 from peer.fleet.store.layout import ContentDirectory
 from peer.fleet.store.store import ContentStore

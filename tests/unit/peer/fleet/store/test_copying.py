@@ -12,7 +12,7 @@ from fleet.content_store_driver import check_store, put, random_file
 from fleet.store_copies import copy_to
 from store_driver import PIECE, listing, make_tree
 
-from peer.files.scan import scan
+from peer.files.source.scan import scan
 from peer.fleet.store import copying
 from peer.fleet.store.store import ContentStore
 from peer.reading import checked_file

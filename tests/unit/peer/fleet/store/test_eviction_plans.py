@@ -8,7 +8,7 @@ from peer.fleet.store import eviction
 from peer.fleet.store.consent import released, with_consent
 from peer.fleet.store.eviction import Holding, Space
 from tracker_raft.errors import Unavailable
-from tracker_raft.protocol.reasons import Rank, Worth
+from tracker_raft.protocol.deletion_rules import Rank, Worth
 
 
 def files(letters):

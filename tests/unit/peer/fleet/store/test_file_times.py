@@ -8,7 +8,7 @@ from fleet.content_store_driver import put, stored_files
 from fleet.store_copies import copy_to
 from store_driver import PIECE
 
-from peer.files.scan import scan
+from peer.files.source.scan import scan
 from peer.fleet.store.disk import Disk
 from peer.fleet.store.file_times import SECOND_NS, STORED_NS, date_after
 from peer.fleet.store.local.versions import VersionPaths

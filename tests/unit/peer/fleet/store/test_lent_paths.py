@@ -7,7 +7,7 @@ from contextlib import closing
 import pytest
 
 from peer.content.manifest import content_id
-from peer.files.scan import scan
+from peer.files.source.scan import scan
 from peer.fleet.store import lending
 from peer.fleet.store.disk import Disk
 from peer.fleet.store.local.versions import VersionPaths

@@ -9,7 +9,7 @@ from fleet.content_store_driver import check_store, put, rot, stored_files
 from store_driver import fill, store_for
 
 from peer.content.manifest import content_id
-from peer.files.scan import scan
+from peer.files.source.scan import scan
 from peer.fleet.store import copying, inventory, layout, room
 from peer.fleet.store.copying import copy_out
 from peer.fleet.store.store import ContentStore

@@ -8,7 +8,7 @@ import pytest
 from fleet.content_store_driver import check_store, put, random_file, rot
 from store_driver import PIECE, fill, store_for
 
-from peer.files.scan import scan
+from peer.files.source.scan import scan
 from peer.fleet.store.room import Stays
 from peer.fleet.store.store import ContentStore
 from tracker_raft.errors import LocalError
@@ -101,7 +101,7 @@ def test_a_repair_on_a_full_disk_keeps_its_good_pieces(tmp_path, monkeypatch):
         raise OSError(errno.ENOSPC, "No space left on device")
 
     with monkeypatch.context() as patch, pytest.raises(LocalError, match="No space"):
-        patch.setattr("peer.files.store.write_all", full)
+        patch.setattr("peer.files.partials.piece_files.write_all", full)
         fill(repair, scanned)
     repair.close()
     store.give_up(content)

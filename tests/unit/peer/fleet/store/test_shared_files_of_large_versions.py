@@ -6,7 +6,7 @@ import shutil
 import pytest
 
 from peer.content.manifest import content_id
-from peer.files.scan import scan
+from peer.files.source.scan import scan
 from peer.fleet.store import arrivals
 from peer.fleet.store.store import ContentStore
 

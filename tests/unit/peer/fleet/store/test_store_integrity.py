@@ -13,7 +13,7 @@ from fleet.store_copies import copy_to
 from store_driver import PIECE, listing, make_tree
 
 from peer.content.manifest import content_id
-from peer.files.scan import scan
+from peer.files.source.scan import scan
 from peer.fleet.store import copying
 from peer.fleet.store.store import ContentStore
 from peer.reading import checked_file

@@ -12,7 +12,7 @@ from peer.transfer.download.pool import PeerPool, Target
 from peer.transfer.swarm.budget import ANSWER_S, CONNECT_S, HANDSHAKES_MIN
 from peer.transfer.swarm.lending import Loan, LoanState
 from peer.transfer.swarm.peer_selection import UcbSelection, layered
-from peer.transfer.swarm.places import FEW_PEERS
+from peer.transfer.swarm.kept_peers import FEW_PEERS
 from peer.transfer.swarm.scheduler import Swarm
 from tracker_raft.protocol.records import PeerRecord
 

@@ -1,4 +1,4 @@
-"""The rules of :mod:`peer.transfer.swarm.crossing`, by their names. Patience is one second."""
+"""The rules of :mod:`peer.transfer.swarm.cross_zone`, by their names. Patience is one second."""
 
 import random
 from itertools import pairwise
@@ -7,7 +7,7 @@ import pytest
 
 from peer.content.pieces import PieceMap
 from peer.content.ranges import Ranges
-from peer.transfer.swarm.crossing import FIRST_SENDERS, Crossing, Mode, Situation
+from peer.transfer.swarm.cross_zone import FIRST_SENDERS, Crossing, Mode, Situation
 from peer.transfer.swarm.decisions import RequestRun
 from peer.transfer.swarm.scheduler import Swarm
 

@@ -6,7 +6,7 @@ import pytest
 
 from peer.transfer.swarm.budget import CONNECT_S, HANDSHAKES_MAX, Budget
 from peer.transfer.swarm.lending import DIALS_MAX, IDLE_S, TURN_S, Lender, Loan, LoanState
-from peer.transfer.swarm.widening import PEER_CONNECTIONS_MAX
+from peer.transfer.swarm.parallel_connections import PEER_CONNECTIONS_MAX
 
 WAITING, DIALLING, LENT, ENDED = LoanState
 

@@ -1,8 +1,8 @@
-"""The rules of :mod:`peer.transfer.swarm.need`."""
+"""The rules of :mod:`peer.transfer.swarm.peers_needed`."""
 
 import pytest
 
-from peer.transfer.swarm.need import Need
+from peer.transfer.swarm.peers_needed import Need
 
 
 def peers_after(seconds, pieces, patience_s=1.0):

@@ -1,9 +1,9 @@
-"""The rules of :mod:`peer.transfer.swarm.places`, by their names."""
+"""The rules of :mod:`peer.transfer.swarm.kept_peers`, by their names."""
 
 import pytest
 
-from peer.transfer.swarm.crossing import Crossing, Mode
-from peer.transfer.swarm.places import FEW_PEERS, Load, split
+from peer.transfer.swarm.cross_zone import Crossing, Mode
+from peer.transfer.swarm.kept_peers import FEW_PEERS, Load, split
 
 
 def places_with(asked, held):

@@ -6,7 +6,7 @@ from itertools import groupby
 import pytest
 
 from peer.limits import ManifestLimits, PeerLimits
-from peer.transfer.swarm.widening import RETRY_S, SETTLE_S, Widening, connections_max
+from peer.transfer.swarm.parallel_connections import RETRY_S, SETTLE_S, Widening, connections_max
 
 MB, PIECE, TICK_S = 1_000_000, 512 * 1024, 0.1
 

@@ -18,7 +18,7 @@ from tracker_raft.fleet.protocol.placements import AddPlacement, ReadRollout
 from tracker_raft.machine.snapshot.digest import Digest
 from tracker_raft.machine.tables import Tables
 from tracker_raft.machine.tracker_machine import TrackerMachine
-from tracker_raft.protocol.reasons import Reason
+from tracker_raft.protocol.deletion_rules import Reason
 from tracker_raft.protocol.retention import Tag
 from tracker_raft.protocol.swarm import Leave
 

@@ -9,7 +9,7 @@ import pytest
 from tracker_raft.errors import BadRequest
 from tracker_raft.fleet.machine.reasons import Copy, copy_reasons
 from tracker_raft.fleet.protocol.inherited import RUNS_MAX, inherited_runs, inherited_text
-from tracker_raft.protocol.reasons import (
+from tracker_raft.protocol.deletion_rules import (
     Pressure,
     Rank,
     Reason,

@@ -11,7 +11,7 @@ from machine_driver import content, publish
 from signer import CLUSTER, Signer
 
 from tracker_raft.client.trust.delegation import end_of, to_pin
-from tracker_raft.client.trust.listing import ListChange, changed
+from tracker_raft.client.trust.publisher_lists import ListChange, changed
 from tracker_raft.errors import BadRequest, LimitReached
 from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.protocol.access import Actor

@@ -11,10 +11,10 @@ import pytest
 from engine_driver import REGULAR, Member, acknowledgement, append, entry
 
 from tracker_raft.config import RaftTiming
-from tracker_raft.raft.engine import fast_path
+from tracker_raft.raft.engine import replication
 from tracker_raft.raft.engine.engine import Role
-from tracker_raft.raft.engine.fast_path import APPLY_BYTES_MAX, COMMIT_TOLD_S
-from tracker_raft.raft.engine.library import syncobj
+from tracker_raft.raft.engine.replication import APPLY_BYTES_MAX, COMMIT_TOLD_S
+from tracker_raft.raft.engine.patched_pysyncobj import syncobj
 
 
 @pytest.fixture
@@ -132,7 +132,7 @@ def test_slow_entries_end_a_step(member, monkeypatch):
 
 def test_a_long_log_is_applied_in_slices(member: Member, monkeypatch: pytest.MonkeyPatch) -> None:
     """Broken: a node that comes back is deaf for seconds, and is taken for dead meanwhile."""
-    monkeypatch.setattr(fast_path, "APPLY_S", 3600.0)
+    monkeypatch.setattr(replication, "APPLY_S", 3600.0)
     command = REGULAR + bytes(APPLY_BYTES_MAX // 4)
     entries = [(command, index, 1) for index in range(2, 12)]
     member.filtered("n2", append(1, (1, 0), entries, commit=11))

@@ -9,7 +9,7 @@ new hashes here:
   whose raw halves say which defects are still there;
 * the journal's interface in ``tracker_raft/raft/log/journal.py``;
 * the places that pickle, and what the library shares within a process: all of them must still be
-  reached through the globals that ``tracker_raft/raft/engine/library.py`` replaces.
+  reached through the globals that ``tracker_raft/raft/engine/patched_pysyncobj.py`` replaces.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from engine_driver import Member, append
 
 from tracker_raft.protocol.wire import Message
 from tracker_raft.raft.engine.engine import Role
-from tracker_raft.raft.engine.library import syncobj
+from tracker_raft.raft.engine.patched_pysyncobj import syncobj
 from tracker_raft.raft.log.journal import SegmentJournal
 
 ROOT = Path(__file__).resolve().parents[5]
@@ -77,7 +77,7 @@ def library_names(path: Path, private: set[str]) -> set[str]:
                 found |= {one.name for one in names if one.name.startswith("pysyncobj")}
             case ast.ImportFrom(module=str(module), names=names):
                 for name in (f"{module}.{one.name}" for one in names):
-                    if name.startswith(("pysyncobj", "tracker_raft.raft.engine.library")):
+                    if name.startswith(("pysyncobj", "tracker_raft.raft.engine.patched_pysyncobj")):
                         found.add(name)
             case ast.Attribute(attr=name) | ast.FunctionDef(name=name) | ast.Constant(str(name)):
                 if name in private or "_SyncObj__" in name:

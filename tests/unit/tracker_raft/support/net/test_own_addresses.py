@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from peer.transfer.announce.place import ListenAddress
+from peer.transfer.announce.listen_address import ListenAddress
 from tracker_raft.config import Address, HttpConfig, Member, NodeConfig
 from tracker_raft.errors import BadRequest
 from tracker_raft.node.listening import as_meant

@@ -11,7 +11,7 @@ from click.testing import CliRunner
 
 from peer.cli.group import main
 from peer.cli.status_files import StatusFile
-from peer.files import hash_cache
+from peer.files.source import hash_cache
 from peer.progress import Progress
 from tracker_raft.cli.common import downloads_dir
 from tracker_raft.cli.selection import last_cluster, remember_cluster

@@ -1,0 +1,257 @@
+"""Knows which pieces of a version are at a follower's destination, where people work.
+
+Rules
+-----
+* No stamp vouches for the bytes that are sent: a request hashes each piece that it reads
+  (:mod:`peer.files.source.changing_files`). All else here only keeps the announced pieces true.
+* Any file may be edited, absent or old. One is hashed when its stamps or its entry have changed,
+  unless the fetch has recorded what it holds (:mod:`peer.files.deliveries.inventory`).
+* Only the directories of the version are watched. For what the system misses, some files are
+  checked in turn.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import math
+import os
+import stat
+from bisect import bisect_left
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import suppress
+from itertools import chain, islice
+from operator import attrgetter
+from pathlib import Path
+from typing import Final
+
+from peer.content.manifest import FileEntry, Kind, Manifest, parents_of
+from peer.files.source.changing_files import ChangingFiles, Hashed
+from peer.files.source.exclusions import Exclusions
+from peer.files.source.hash_cache import size_in, stamps_of
+from peer.files.deliveries.inventory import Inventory
+from peer.files.open_files import OpenFiles, fill
+from peer.files.source.scan import Scanned, SourceFile
+from peer.support.file_buffer import file_buffer
+from peer.tasks.directory_watch import DirectoryWatch
+from peer.transfer.announce.file_monitor import IDLE_FILES_PER_S
+from peer.sharing.versions import AGAIN_BYTES_S
+from tracker_raft.errors import LocalError
+from tracker_raft.support.system import real_time as time
+
+UNWATCHED_FILES: Final = 5 * IDLE_FILES_PER_S
+"""How many files one :meth:`Unedited.sample` checks where the system reports nothing."""
+OPENING_BYTES: Final = 4096
+"""Opening a file costs about as much as hashing this many bytes."""
+
+_path_of = attrgetter("path")
+
+
+class _NoExclusions(Exclusions):
+    """The owner has chosen the files, so the ignore files of a copy do not count."""
+
+    def among(self, paths: Iterable[str]) -> Iterator[str]:
+        return iter(())
+
+
+class Unedited:
+    """The files at ``top``, compared with one version after the other. One thread at a time uses
+    it. Other threads call ``wake`` when they have left something for :meth:`look`."""
+
+    content: ChangingFiles
+    """What is here of the version that :meth:`turn_to` got last."""
+
+    def __init__(self, top: Path, open_files: OpenFiles, wake: Callable[[], object]) -> None:
+        self.top, self._open_files, self._wake = top, open_files, wake
+        self._watch = DirectoryWatch(wake)
+        self._manifest: Manifest | None = None
+        self._directories: list[str] = []
+        self._identities: dict[str, tuple[int, int] | None] = {}
+        """The device and inode of each directory, or None if it leads to no files."""
+        self._stamps: dict[str, bytes | None] = {}
+        self._wrong: dict[str, Hashed | None] = {}
+        """The files that are not known to be right, with their hashes once they were read."""
+        self._due: dict[str, None] = {}
+        self._rests_until_s: dict[str, float] = {}
+        self._doubts: set[str] = set()
+        self._round: Iterator[str] = iter(())
+
+    def turn_to(self, manifest: Manifest) -> None:
+        """Take up the version that a fetch has just delivered, which may be the same one again.
+        Unknown files are left to :meth:`hash_due`."""
+        if self._manifest is None or self._manifest.id != manifest.id:
+            self._begin(manifest)
+        self.look()
+        sizes = (size_in(self._stamps[path] or b"") + OPENING_BYTES for path in self._due)
+        if sum(sizes) > len(self.content.encoded):  # else hashing is cheaper than the record
+            self._take_recorded()
+
+    def _begin(self, manifest: Manifest) -> None:
+        old = {one.path: one for one in self._manifest.files} if self._manifest else {}
+        files, self._manifest = manifest.files, manifest
+        sources = tuple(SourceFile(self._place(one.path), one.size, 0, b"") for one in files)
+        self.content = ChangingFiles(
+            Scanned(manifest, sources), self._open_files, _NoExclusions("", {}), self._doubt
+        )
+        new = [one.path for one in files if not _is_same(old.pop(one.path, None), one)]
+        for path in chain(old, new):
+            for table in (self._stamps, self._wrong, self._due):
+                table.pop(path, None)
+        directories = {"", *parents_of(map(_path_of, files))} if manifest.kind is Kind.TREE else ()
+        self._watch.drop(self._watch.keys().difference(directories))
+        self._directories = sorted(directories)
+        self._identities = {path: self._identities.get(path) for path in self._directories}
+        self._round = iter(())
+        for path in self._directories:
+            if self._identities[path] is None:
+                self._look_at(path)
+        for path in [*self._wrong]:
+            self._tell(path)
+        for path in new:
+            if path not in self._stamps:
+                self._look_at_file(path)
+
+    def _take_recorded(self) -> None:
+        manifest = self.content.manifest
+        inventory = Inventory(self.top, manifests={manifest.id: manifest})
+        for path in [*self._due] if inventory.version is manifest else ():
+            stamps = self._stamps[path] or b""
+            if (hashes := inventory.hashes(path, stamps, manifest.piece_bytes)) is not None:
+                self._wrong[path] = Hashed(size_in(stamps), manifest.piece_bytes, hashes)
+                self._tell(path)
+
+    # -- finding changes --------------------------------------------------------------------------
+
+    def _doubt(self, path: str, _is_hidden: bool) -> None:
+        self._doubts.add(path)
+        self._wake()
+
+    def look(self) -> None:
+        """Look at what the system and the requests have reported."""
+        if (reported := self._watch.take()) is None:
+            reported = {"": False}
+        for path in sorted({"", *reported}):  # a directory comes before its entries
+            self._look_at(path, has_changed=not reported.get(path, True))
+        while self._doubts:
+            self._look_at_file(self._doubts.pop(), has_changed=True)
+
+    def sample(self) -> None:
+        """Check the next files and directories in turn."""
+        most = IDLE_FILES_PER_S if self._watch.sees_all else UNWATCHED_FILES
+        if not (paths := [*islice(self._round, most)]):
+            self._round = chain(self._directories, map(_path_of, self.content.manifest.files))
+            paths = [*islice(self._round, most)]
+        for path in paths:
+            self._look_at(path)
+
+    def _look_at(self, path: str, *, has_changed: bool = False) -> None:
+        """``has_changed`` says so even if nothing shows it: a new directory may have the inode of
+        the old one, and two writes may leave the same times."""
+        if path not in self._identities:
+            self._look_at_file(path, has_changed=has_changed)
+        elif has_changed or self._identity(path) != self._identities[path]:
+            if not path:
+                self._watch.begin()
+            for directory in (path, *_below(path, self._directories, str)):
+                self._identities[directory] = self._identity(directory)
+                if self._identities[directory] is None:
+                    self._watch.drop([directory])
+                else:
+                    self._watch.add(directory, self._place(directory))
+            for entry in _below(path, self.content.manifest.files, _path_of):
+                self._look_at_file(entry.path)
+
+    def _identity(self, path: str) -> tuple[int, int] | None:
+        status = self._status(path)
+        if status and stat.S_ISDIR(status.st_mode) and os.access(self._place(path), os.X_OK):
+            return status.st_dev, status.st_ino
+        return None
+
+    def _status(self, path: str) -> os.stat_result | None:
+        """Return the status of an entry. No symlink below the top is followed."""
+        if not path or self._identities.get(path.rpartition("/")[0]):
+            with suppress(OSError):
+                return os.stat(self._place(path), follow_symlinks=not path)  # noqa: PTH116  # a Path would double the cost
+        return None
+
+    def _look_at_file(self, path: str, *, has_changed: bool = False) -> None:
+        status = self._status(path)
+        stamps = stamps_of(status) if status and stat.S_ISREG(status.st_mode) else None
+        has_changed = has_changed or stamps != self._stamps.get(path, b"")
+        if has_changed and self.content.manifest.number_of(path) is not None:
+            self._stamps[path], self._wrong[path] = stamps, None
+            self._tell(path)
+
+    def _tell(self, path: str) -> None:
+        """Tell the content what is known about a file that may be wrong."""
+        content, stamps, hashed = self.content, self._stamps[path], self._wrong[path]
+        file = content.manifest.number_of(path)
+        assert file is not None
+        self._due.pop(path, None)
+        if stamps is None:
+            content.see(file, None)
+            return
+        content.see(file, SourceFile(path, size_in(stamps), None, stamps))
+        if hashed is None:
+            self._due[path] = None
+            return
+        content.compare(file, hashed, lambda: False)
+        run = content.manifest.pieces.pieces_of(file)
+        if content.has(run.first, run.count):
+            del self._wrong[path]
+
+    # -- hashing ----------------------------------------------------------------------------------
+
+    def hash_due(self, until_s: float, stopped: Callable[[], bool]) -> float:
+        """Hash changed files, begin none after ``until_s``, and return the time until the next one
+        is due. A file that keeps changing takes a bounded share of the time."""
+        now_s, manifest = time.monotonic(), self.content.manifest
+        rests = self._rests_until_s = {p: s for p, s in self._rests_until_s.items() if s > now_s}
+        for path in [path for path in self._due if path not in rests]:
+            file = manifest.number_of(path)
+            assert file is not None
+            size = min(size_in(self._stamps[path] or b""), manifest.files[file].size)
+            source = SourceFile(self._place(path), size, None)
+            self._wrong[path] = _hashed(source, manifest.piece_bytes, stopped)
+            if self._wrong[path] is None:
+                self._stamps[path] = None  # so its next check tries again
+            self._tell(path)
+            rests[path] = (now_s := time.monotonic()) + size / AGAIN_BYTES_S
+            if now_s > until_s or stopped():
+                break
+        return min((rests.get(path, now_s) for path in self._due), default=math.inf) - now_s
+
+    def _place(self, path: str) -> str:
+        return f"{self.top}/{path}" if path else str(self.top)
+
+    def close(self) -> None:
+        self._watch.close()
+
+
+def _is_same(old: FileEntry | None, new: FileEntry) -> bool:
+    return old is not None and old.hashes == new.hashes and old.size == new.size
+
+
+def _below[T](directory: str, entries: Sequence[T], path_of: Callable[[T], str]) -> Sequence[T]:
+    """Return those of the sorted ``entries`` that lie in ``directory``, at any depth."""
+    if not directory:
+        return entries
+    first, end = (bisect_left(entries, directory + sign, key=path_of) for sign in "/0")
+    return entries[first:end]  # "0" is the character after the slash
+
+
+def _hashed(source: SourceFile, piece_bytes: int, stopped: Callable[[], bool]) -> Hashed | None:
+    """Hash the first ``source.size`` bytes of a file, or return None if they cannot be read."""
+    buffer, digests = file_buffer(min(source.size, piece_bytes)), []
+    try:
+        fd = os.open(source.path, source.flags)
+        try:
+            for offset in range(0, source.size, piece_bytes):
+                if stopped():
+                    return None
+                fill(fd, piece := buffer[: source.size - offset], offset)
+                digests.append(hashlib.sha256(piece).digest())
+        finally:
+            os.close(fd)
+    except LocalError, OSError:
+        return None
+    return Hashed(source.size, piece_bytes, b"".join(digests))

@@ -1,0 +1,16 @@
+"""Publishes a shared path again whenever edits have settled, for ``share --watch``.
+
+* :mod:`.settling` decides when a listing may be published. It is pure.
+* :mod:`.restart_rules` decides whether a share may go on where an earlier one has ended. It is pure.
+* :mod:`.records` records in the user's state what each share has published.
+* :mod:`.manifests` keeps the last manifest in that record.
+* :mod:`.version_publisher` publishes the next version, unless the name has become somebody else's.
+* :mod:`.left_out` leaves out what editors and the share itself write.
+* :mod:`.in_use` tells which files are half-written, and :mod:`.databases` which belong to SQLite.
+* :mod:`.known_disks` tells which directories are not on their disks.
+* :mod:`.tree` keeps the listing, and reads again what the system reports as changed.
+* :mod:`.hashes` makes the next manifest from the last one and the changed files.
+* :mod:`.versions` serves what is left of each version.
+* :mod:`.watcher` drives them all in one loop.
+* :mod:`.live` lets each file settle by itself, for ``share --live``.
+"""
