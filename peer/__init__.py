@@ -75,10 +75,10 @@ if TYPE_CHECKING:
     from peer.fleet.pushing.request import Pushed as Pushed
     from peer.following.subscription import Following as Following
     from peer.limits import PeerLimits as PeerLimits
-    from peer.peer import Peer as Peer
     from peer.origins.api import publish_artifact as publish_artifact
     from peer.origins.api import publish_url as publish_url
     from peer.origins.pushing.urls import PublishedArtifact as PublishedArtifact
+    from peer.peer import Peer as Peer
     from peer.progress import Fetched as Fetched
     from peer.progress import Progress as Progress
     from peer.transfer.announce.publishing import Shared as Shared

@@ -199,11 +199,11 @@ class PeerParts:
             self.trackers.close()
 
 
-def follower_for(
+def subscriber_for(
     load: Callable[[Fetched], object] | None, children: bool
 ) -> Callable[..., Following]:
-    """Return the function that builds a follower: the fleet's if it has a ``load`` function. It is
-    imported here, because most programs follow nothing."""
+    """Return the function that builds a subscriber: the fleet's if it has a ``load`` function. It
+    is imported here, because most programs follow nothing."""
     if load is None:
         with LATE_IMPORT:
             from peer.following.start import iterator

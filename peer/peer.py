@@ -21,7 +21,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from peer.assembly import follower_for
+from peer.assembly import subscriber_for
 from peer.content.file_filter import pattern_for
 from peer.fetching.calls import content_of, ends_at_close, text_of
 from peer.files.source.scanned import HashProgress
@@ -208,8 +208,8 @@ class Peer(FleetCalls):
             ...     one.wait_for_copies(shared.content, 1, deadline_s="1s")
         """
         with LATE_IMPORT:  # many programs only fetch
-            from peer.files.source import scan
             from peer.files.deliveries.records import note_shared
+            from peer.files.source import scan
             from peer.files.source.selection import Selection
             from peer.transfer.announce import sources
             from peer.transfer.announce.publishing import (
@@ -331,9 +331,9 @@ class Peer(FleetCalls):
             ...     shards = one.share_each("shards", "data/")
         """
         with LATE_IMPORT:
+            from peer.files.deliveries.records import note_shared
             from peer.files.source import scan
             from peer.files.source.offered import list_path
-            from peer.files.deliveries.records import note_shared
             from peer.files.source.selection import Selection
             from peer.files.source.shareable import check_each
             from peer.transfer.announce.publishing import publish_each, shared_by
@@ -517,7 +517,7 @@ class Peer(FleetCalls):
             ...         break
         """
         self._fetcher.work.require_open()
-        return follower_for(load, children)(
+        return subscriber_for(load, children)(
             reference_of(name),
             dest,
             lambda: nullcontext(self._parts),

@@ -13,7 +13,7 @@ from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.config import MachineLimits
 from tracker_raft.identity import authority
 from tracker_raft.identity.credentials import client_context
-from tracker_raft.identity.join_token import JoinLine
+from tracker_raft.identity.join_token import JoinToken
 from tracker_raft.identity.principal import AccessRole, Principal
 from tracker_raft.protocol.access import Enroll
 from tracker_raft.support.net.raft_port import RAFT_PROTOCOL
@@ -46,7 +46,7 @@ def load(folder: Path) -> Sequence[Key]:
 
 def enrol(operator: TrackerClient, folder: Path, hosts: int) -> None:
     folder.mkdir(0o700, parents=True, exist_ok=True)
-    lines = [JoinLine.parse(operator.join_line(uses=USES)) for _ in range(0, hosts, USES)]
+    lines = [JoinToken.parse(operator.join_line(uses=USES)) for _ in range(0, hosts, USES)]
 
     def join(number: int) -> str:
         key, name = authority.new_key(), _name(number)

@@ -64,7 +64,10 @@ class Crowd:
         if self.sets_ceilings:
             yield Figure(
                 f"a host's whole CPU time {among}",
-                *(CHAIN, "s/GiB", per_gib(ours, "cpu_s"), per_gib(chain, "cpu_s")),
+                CHAIN,
+                "s/GiB",
+                per_gib(ours, "cpu_s"),
+                per_gib(chain, "cpu_s"),
                 limit=f"each core of a host {among}",
             )
         torrents.require()
@@ -100,7 +103,10 @@ class OwnCore(Crowd):
         copies = statistics.median(one.copies_sent for one in ours)
         yield Figure(
             f"{host}, on a core of its own, holds the interpreter lock",
-            *(CHAIN, "s/GiB", [one.lock_s for one in ours], [one.lock_s for one in chain]),
+            CHAIN,
+            "s/GiB",
+            [one.lock_s for one in ours],
+            [one.lock_s for one in chain],
             note=f"it sent {copies:.1f} copies",
             limit=f"the interpreter lock of {host}",
         )
@@ -109,7 +115,10 @@ class OwnCore(Crowd):
         busy = statistics.median(one.cpu_s for one in ours)
         yield Figure(
             f"that host among {self.agents} receives the file, while all others share one core",
-            *(CHAIN, "s/GiB", ours_s, chain_s),
+            CHAIN,
+            "s/GiB",
+            ours_s,
+            chain_s,
             note=f"{mbit:.0f} Mbit/s; its CPU time is {busy:.1f} s/GiB",
         )
 

@@ -50,7 +50,10 @@ def figures(phases: Mapping[str, Phase], trackers: int) -> Iterator[Figure]:
             times.append(f"all hosts were back {phases[name].back_s:.1f} s after {fault}")
     yield Figure(
         f"a tracker's longest step, with {among} on {trackers} tracker{'s' * (trackers > 1)}",
-        *(BUDGET, "s", [worst.step_s], [STEP_GOAL_S]),
+        BUDGET,
+        "s",
+        [worst.step_s],
+        [STEP_GOAL_S],
         note=f"in the phase `{worst.name}`; {'; '.join(times)}; "
         f"leases and copies called lost: {sum(one.lost for one in every)}; "
         f"needless elections: {elections.after_long_steps} after long steps, and "
@@ -60,19 +63,28 @@ def figures(phases: Mapping[str, Phase], trackers: int) -> Iterator[Figure]:
         phase = phases[name]
         yield Figure(
             f"its CPU time for each of {among}, in {release}",
-            *(BUDGET, "s", [phase.tracker_cpu_s / hosts], [RELEASE_GOAL_S]),
+            BUDGET,
+            "s",
+            [phase.tracker_cpu_s / hosts],
+            [RELEASE_GOAL_S],
             note=f"{phase.seconds:.0f} s; `rollout --wait` received "
             f"{(phase.wait_bytes_s or 0) / 1000:.0f} kB/s; {_driver(phase)}",
         )
     idle, fetch = phases["idle"], phases["fetch"]
     yield Figure(
         f"its share of a core while {among} fetch",
-        *(BUDGET, "%", [fetch.core_percent], [FETCH_GOAL_PERCENT]),
+        BUDGET,
+        "%",
+        [fetch.core_percent],
+        [FETCH_GOAL_PERCENT],
         note=f"{idle.core_percent:.0f} % while they are idle; {_driver(fetch)}",
     )
     yield Figure(
         f"kept open by each of {among}",
-        *(BUDGET, "connections", [idle.connections / hosts], [1]),
+        BUDGET,
+        "connections",
+        [idle.connections / hosts],
+        [1],
         note=f"a tracker's memory reached {max(one.memory_bytes for one in every) / 1e6:.0f} MB; "
         f"in all phases, {_driver(*every)}",
     )

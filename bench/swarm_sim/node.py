@@ -29,10 +29,10 @@ from peer.transfer.protocol.messages import EXCHANGED_MAX
 from peer.transfer.swarm.decisions import Disconnect, Done, GiveUp, RequestRun, Wait
 from peer.transfer.swarm.held import PASS_S
 from peer.transfer.swarm.known_peers import FRUITLESS_MAX, KnownPeer, KnownPeers
-from peer.transfer.swarm.peers_needed import Need
 from peer.transfer.swarm.peer_selection import Candidate, PeerSelection, layered
+from peer.transfer.swarm.peers_needed import PeersNeeded
 from peer.transfer.swarm.picker import block_pieces
-from peer.transfer.swarm.scheduler import Swarm
+from peer.transfer.swarm.scheduler import PieceScheduler
 from peer.transfer.upload.first_copies import FirstCopies, Proposals
 from peer.transfer.upload.seeder import CONNECT_AGAIN_S
 from peer.transfer.upload.slots import Slots
@@ -110,7 +110,7 @@ class Node:
         """Sent; received from its zone; received from other racks."""
         self.began_s = 0.0
         self.ended_s: float | None = None
-        self.brain: Swarm | None = None
+        self.brain: PieceScheduler | None = None
         self.idle: dict[Pipe[Node], None] = {}
         self.asked: dict[int, int] = {}
         """How often each piece is asked for at the moment."""
@@ -122,7 +122,7 @@ class Node:
         """Start, or come back with what is here."""
         world = self.world
         self.alive = True
-        self.brain = Swarm(self.random)
+        self.brain = PieceScheduler(self.random)
         self.brain.described(world.pieces)
         for first, end in self.here:
             self.brain.verified(first, end - first)
@@ -132,7 +132,7 @@ class Node:
         )
         # The table reads only ``greeted`` and ``loan`` of a connection.
         self.known_peers = cast("KnownPeers[Pipe[Node]]", self.table)
-        self.need = Need(most)
+        self.need = PeersNeeded(most)
         trackers = cast(Trackers, world.tracker)  # a finder calls only ``peers``
         self.finder = PeerFinder(
             trackers, world.content, random_source=self.random, own=world.record(self)
@@ -145,7 +145,7 @@ class Node:
             self.ticking = True
             world.after(TICK_S * self.random.random(), self.tick, None)
 
-    def ask_tracker(self, brain: Swarm) -> None:
+    def ask_tracker(self, brain: PieceScheduler) -> None:
         """Ask for peers, again and again until the download ends."""
         world = self.world
         if brain is not self.brain or not self.alive:
@@ -321,7 +321,7 @@ class Node:
         pipe.starting = True
         self.world.after(2 * self.world.scenario.latency_s, self._start, pipe)
 
-    def _cancel(self, pipe: Pipe[Node], brain: Swarm) -> None:
+    def _cancel(self, pipe: Pipe[Node], brain: PieceScheduler) -> None:
         head, *rest = pipe.queue
         kept = [one for one in rest if not brain.unneeded(pipe.source.name, one[0])]
         if len(kept) < len(rest):
@@ -330,7 +330,7 @@ class Node:
                     self._ended(pipe, run, brain)
             pipe.queue = deque([head, *kept])
 
-    def _ended(self, pipe: Pipe[Node], run: Run, brain: Swarm) -> None:
+    def _ended(self, pipe: Pipe[Node], run: Run, brain: PieceScheduler) -> None:
         """A run that was asked for is over, however."""
         brain.ended(pipe.source.name, run)
         for piece in range(run.first, run.end):
@@ -338,7 +338,7 @@ class Node:
             if not self.asked[piece]:
                 del self.asked[piece]
 
-    def _look_again(self, brain: Swarm) -> None:
+    def _look_again(self, brain: PieceScheduler) -> None:
         self.looking = False
         if brain is self.brain and self.alive:
             self.wake()
@@ -392,7 +392,7 @@ class Node:
         copies = self._copies_at(source)
         return None if copies is None else copies.propose_next()
 
-    def _has_slot(self, pipe: Pipe[Node], brain: Swarm) -> bool:
+    def _has_slot(self, pipe: Pipe[Node], brain: PieceScheduler) -> bool:
         """Whether the source has a slot for us; if not, it is asked again when it said."""
         source, now_s = pipe.source, self.world.now_s
         if len(source.followers) <= self.world.limits.upload_slots_max:

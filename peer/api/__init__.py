@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypedDict, Unpack, cast
 
 import peer
-from peer.assembly import PeerParts, follower_for
+from peer.assembly import PeerParts, subscriber_for
 from peer.content.manifest import Manifest
 from peer.fetching_peer import parts_of
 from peer.peer import Peer
@@ -476,7 +476,7 @@ def follow(
         ...     print("now at", fetched.version)
         ...     break
     """
-    return follower_for(load, children)(
+    return subscriber_for(load, children)(
         reference_of(name),
         dest,
         partial(_own_peer, own),

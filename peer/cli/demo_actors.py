@@ -13,9 +13,9 @@ from typing import Self
 import psutil
 from msgspec import Struct
 
-from peer.files.source import hash_cache
 from peer.files.destination import partials_at
 from peer.files.partials.partial import allocated_bytes
+from peer.files.source import hash_cache
 from peer.tasks import Scope, interrupted_by
 from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.cluster.command_process import CommandProcess

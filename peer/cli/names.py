@@ -124,7 +124,10 @@ def ls(
             from peer.cli.inside import Inside  # a list of names needs no peer
 
             search = Inside(
-                *(client, settings, records, bound),
+                client,
+                settings,
+                records,
+                bound,
                 match=match,
                 timeout_s=timeout_s,
                 is_exact=versions,

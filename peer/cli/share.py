@@ -28,9 +28,9 @@ from peer.files.source.scan import share_name
 from peer.files.source.selection import Selection
 from peer.files.source.shareable import check_each
 from peer.peer import Peer
+from peer.sharing.version_publisher import NotWatchable, WouldReveal
 from peer.transfer.announce.publishing import Shared
 from peer.transfer.announce.sources import WouldEmpty
-from peer.sharing.version_publisher import NotWatchable, WouldReveal
 from tracker_raft.cli.common import (
     emit_json,
     given_path,

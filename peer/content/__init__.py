@@ -1,7 +1,8 @@
 """Describes a file or a tree by hashes, so that its bytes can come from any peer. Pure.
 
 A receiver needs to trust only the content id. That id verifies the manifest, and the manifest
-verifies each piece. :meth:`peer.files.partials.piece_files.PieceFiles.put` makes the check when a piece arrives.
+verifies each piece. :meth:`peer.files.partials.piece_files.PieceFiles.put` makes the check when a
+piece arrives.
 
 Terms
 -----

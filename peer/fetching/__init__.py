@@ -16,7 +16,8 @@ The steps of a fetch
 2. It **chooses a source**: the destination itself, the host's store, the agent, or peers. A name
    that is not published yet may be bound to an origin.
 3. It **transfers** the pieces into a partial (:mod:`peer.transfer.download`).
-4. It **verifies** those files of the partial that are in doubt (:mod:`peer.files.partials.outside_writes`).
+4. It **verifies** those files of the partial that are in doubt
+   (:mod:`peer.files.partials.outside_writes`).
 5. It **delivers** the partial under its final name (:mod:`peer.files.final_name`), and serves it if
    the caller seeds.
 

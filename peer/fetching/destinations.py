@@ -23,9 +23,9 @@ from peer.content.manifest import LIMITS, FileEntry, Kind, Manifest
 from peer.content.pieces import HASH_BYTES
 from peer.fetching.resolver import Resolver
 from peer.fetching.sources import Sources
+from peer.files.deliveries.local_copy import LocalCopy
 from peer.files.destination import INTO, Occupied, asked_name, behind_symlink, check_kind, place_for
 from peer.files.source.hash_cache import CONTENT_BYTES_MIN
-from peer.files.deliveries.local_copy import LocalCopy
 from peer.progress import Fetched
 from peer.transfer.download.request import FetchRequest, Resolved, ResolvedRequest
 from tracker_raft.errors import BadRequest, P2PError
@@ -34,8 +34,8 @@ from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 if TYPE_CHECKING:
-    from peer.files.deliveries.ownership import Ownership
     from peer.files.deliveries.delivered_versions import WrittenVersions
+    from peer.files.deliveries.ownership import Ownership
 
 FRAME_BYTES_MAX: Final = 128
 """The most bytes that the manifest of a single file has besides its hashes."""
@@ -137,8 +137,8 @@ class Destinations:
         if not request.follows and kind_of(request.record) is Kind.FILE:
             return None
         with LATE_IMPORT:
-            from peer.files.deliveries.ownership import Ownership
             from peer.files.deliveries.delivered_versions import WrittenVersions
+            from peer.files.deliveries.ownership import Ownership
         written = self.written(place, name) if request.follows else WrittenVersions(place, name)
         if request.options.update and not request.follows:  # a subscriber's record is loaded
             written.load()

@@ -22,13 +22,13 @@ from peer.fetching.destinations import Destinations, kind_of, with_remedy
 from peer.fetching.left_partials import offer_left_partial
 from peer.fetching.moving_on import moving_on
 from peer.fetching.resolver import Resolver
+from peer.fetching.running_calls import RunningCalls
 from peer.fetching.seeds import Seeds
 from peer.fetching.sources import NO_LINK, Sources
-from peer.fetching.running_calls import Work
-from peer.files.destination import NewerCopy, Occupied
-from peer.files.partials.leftovers import Relay, lack_of_room
 from peer.files.deliveries.local_copy import LocalCopy
+from peer.files.destination import NewerCopy, Occupied
 from peer.files.missing import NoSuchVersion
+from peer.files.partials.leftovers import Relay, lack_of_room
 from peer.files.partials.partial import BeingFetched, PartialChanged
 from peer.files.source.scanned import Scanned
 from peer.progress import Fetched, with_seeding
@@ -45,7 +45,7 @@ from tracker_raft.support.system.late_imports import LATE_IMPORT
 if TYPE_CHECKING:
     from peer.fetching.newer_copies import Setback
     from peer.fetching.updating import Updating
-    from peer.files.live_fetch import Live
+    from peer.files.live_fetch import LiveFetch
 
 T = TypeVar("T")
 
@@ -64,7 +64,7 @@ class Fetcher:
         self.resolver, self.sources = resolver, sources
         self.destinations = Destinations(resolver, sources)
         self.seeds = Seeds(sources.service)
-        self.work = Work()
+        self.work = RunningCalls()
 
     def fetch(self, request: FetchRequest, followed: str = "") -> Fetched:
         """Run ``request``. ``followed`` is the name or tag for which a subscriber has chosen the
@@ -86,7 +86,7 @@ class Fetcher:
                 return fetched
             request, found = self._resolve(request)  # it may be published by now
         given_up: list[ResolvedRequest] = []
-        live: Live | None = None
+        live: LiveFetch | None = None
         if request.moves_on:
             request = replace(request, options=replace(request.options, relay=Relay()))
 
@@ -212,7 +212,7 @@ class Fetcher:
             fetched = relay.spent.added_to(fetched)
             relay.end(keeps_partial=bool(fetched.missing))
         is_live = wanted.follows and wanted.record is not None and wanted.record.is_live
-        seeds = wanted.seed and not is_live  # the follower serves that, and outlasts edits
+        seeds = wanted.seed and not is_live  # the subscriber serves that, and outlasts edits
         seeding = self.seeds.serve(files, wanted) if seeds and files is not None else None
         self.sources.counters.found(already_there=fetched.already_there)
         fetched = replace(

@@ -8,13 +8,13 @@ from functools import partial
 from pathlib import Path
 
 from peer.content.manifest import Manifest
-from peer.files.destination import exists, is_vacant, part_path
+from peer.files.deliveries.delivered_versions import WrittenVersions
 from peer.files.deliveries.known_files import KnownFiles
+from peer.files.destination import exists, is_vacant, part_path
+from peer.files.live_fetch import LiveFetch
 from peer.files.source.listing import SourceFile
-from peer.files.live_fetch import Live
 from peer.files.source.scan import Scanned
 from peer.files.volume import volume_at
-from peer.files.deliveries.delivered_versions import WrittenVersions
 from peer.progress import Fetched
 from peer.transfer.download.request import ResolvedRequest
 from tracker_raft.errors import LocalError
@@ -45,9 +45,9 @@ def among_others(
 
 
 def with_edits(
-    request: ResolvedRequest, written: WrittenVersions, live: Live
+    request: ResolvedRequest, written: WrittenVersions, live: LiveFetch
 ) -> tuple[Scanned, Fetched] | None:
-    """Return the live version that the follower has delivered last, unless something must still
+    """Return the live version that the subscriber has delivered last, unless something must still
     arrive. An offline start takes what is there. ``live`` learns what differs."""
     manifest, top = written.manifests.get(bytes(request.content)), request.destination
     inventory, stop = request.options.inventory, partial(_check_stop, request)

@@ -17,8 +17,8 @@ if TYPE_CHECKING:
     from peer.content.manifest import Manifest
     from peer.fetching.fetcher import Fetcher
     from peer.files.deliveries.local_copy import LocalCopy
-    from peer.files.source.scan import Scanned
     from peer.files.partials.piece_files import PieceFiles
+    from peer.files.source.scan import Scanned
     from peer.progress import Fetched
     from peer.transfer.download.downloader import Download
     from peer.transfer.download.interfaces import FindPeers, PieceSource

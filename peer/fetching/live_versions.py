@@ -11,7 +11,7 @@ from typing import Final
 
 from peer.content.paths import is_within, topmost
 from peer.files.destination import NoSpace
-from peer.files.live_fetch import NO_ROOM, Live
+from peer.files.live_fetch import NO_ROOM, LiveFetch
 from peer.progress import Fetched
 from peer.trackers import Trackers
 from peer.transfer.download.downloader import NoSource
@@ -23,7 +23,7 @@ from tracker_raft.support.output.units import first_few
 
 WAIT_PART: Final = 1 / 2
 """A single fetch waits for this part of its time-out or deadline for the next version, before it
-does without the files that nobody serves. A follower tries again instead."""
+does without the files that nobody serves. A subscriber tries again instead."""
 NAMED_MAX: Final = 10
 CAUSES_MAX: Final = 10
 EARLIER_MAX: Final = 10
@@ -31,17 +31,19 @@ EARLIER_MAX: Final = 10
 ASK_S: Final = 1.0
 
 
-def live_for(request: FetchRequest, timeout_s: float) -> Live | None:
+def live_for(request: FetchRequest, timeout_s: float) -> LiveFetch | None:
     """Return the state for the live versions of ``request``, or None if it needs whole ones. Agents
     and programs that load a version do. So does a content id, which any publisher could mark."""
     if request.follows:
-        return Live()
+        return LiveFetch()
     if not request.moves_on or parse_content_hex(request.name) or request.options.local is not None:
         return None
-    return Live(WAIT_PART * min(timeout_s, math.inf if request.left_s is None else request.left_s))
+    return LiveFetch(
+        WAIT_PART * min(timeout_s, math.inf if request.left_s is None else request.left_s)
+    )
 
 
-def with_left_out(fetched: Fetched, live: Live) -> Fetched:
+def with_left_out(fetched: Fetched, live: LiveFetch) -> Fetched:
     return replace(
         fetched,
         missing=(*sorted(live.missing),),
@@ -89,7 +91,7 @@ def update_remedy(newer: FileRecord | None) -> str:
 
 def name_earlier_version(error: NoSource, trackers: Trackers, record: FileRecord) -> None:
     """Add the newest served version to ``error``, if nobody serves ``record``. Its owner may have
-    left before any follower had it."""
+    left before any subscriber had it."""
     with suppress(P2PError):
         kept = trackers.versions(record.name, deadline_s=ASK_S)
         earlier = [one for one in reversed(kept) if one.version < record.version][:EARLIER_MAX]

@@ -126,7 +126,9 @@ def moving_on[T](
             _log.log(
                 logging.INFO if headway.attempts else logging.WARNING,
                 "%s: v%d is no longer served; fetching v%d instead",
-                *(request.name, record.version, newer.record.version),
+                request.name,
+                record.version,
+                newer.record.version,
             )
             headway = succession.headway()
             found = newer

@@ -213,7 +213,10 @@ class Resolver:
         if self._is_warning_due(record.name, record.version):
             _log.warning(
                 "%s: using v%d of %s from this host, as verified %s ago",
-                *(cause, record.version, reference, duration(binding.age_s)),
+                cause,
+                record.version,
+                reference,
+                duration(binding.age_s),
             )
         found = found or Resolved(reference, record.content, record)
         return replace(found, age_s=binding.age_s, is_local=True)

@@ -64,7 +64,7 @@ class OpenFile(Protocol):
     def rest(self) -> None: ...
 
 
-class Work:
+class RunningCalls:
     """The calls and files of one peer in one process. Any thread may use it."""
 
     def __init__(self) -> None:
@@ -226,7 +226,8 @@ class Work:
             _log.warning(
                 "the peer closes, although %d of its calls have not ended after %g s. Check that "
                 "no callback waits for the thread that closes it",
-                *(count, wait_s),
+                count,
+                wait_s,
             )
 
     def _rest_files(self) -> None:

@@ -1,4 +1,4 @@
-"""The failures of other sources than peers that a fetch or a follower must tell apart. The errors
+"""The failures of other sources than peers that a fetch or a subscriber must tell apart. The errors
 of agents and origins derive from these."""
 
 from __future__ import annotations
@@ -7,7 +7,8 @@ from tracker_raft.errors import LocalError
 
 
 class SourceFailed(LocalError):
-    """The source cannot be read from here. This machine is not at fault, so a follower retries."""
+    """The source cannot be read from here. This machine is not at fault, so a subscriber
+    retries."""
 
 
 class NobodyServes(Exception):

@@ -140,7 +140,7 @@ class Sources(Struct, frozen=True):
         served = self.service.contents.get(request.content)
         if self.host.is_agent or not isinstance(served, SharedFiles):
             return False
-        # A follower that serves its destination has nothing there that its own fetch lacks.
+        # A subscriber that serves its destination has nothing there that its own fetch lacks.
         first = next((Path(source.path) for _, source in served.sources()), Path())
         return not (request.follows and first.is_relative_to(request.destination))
 

@@ -1,6 +1,7 @@
 """Applies the rule for folders to one update, and finds a version that is in place already.
 
-:mod:`peer.files.deliveries.folder_rule` has the rule. This module answers its questions about the versions.
+:mod:`peer.files.deliveries.folder_rule` has the rule. This module answers its questions about the
+versions.
 """
 
 from __future__ import annotations
@@ -15,16 +16,16 @@ from peer.content.manifest import Kind, Manifest
 from peer.content.paths import paths_of, topmost
 from peer.fetching.followed import among_others, with_edits
 from peer.fetching.sources import Sources
-from peer.files.destination import Occupied, check_destination, explained
 from peer.files.deliveries.folder_rule import FolderRule
-from peer.files.source.hash_cache import size_in
 from peer.files.deliveries.keep_user_edits import clear_killed_switch, finish_killed_merge
-from peer.files.partials.leftovers import written_stamp
 from peer.files.deliveries.local_copy import LocalCopy
 from peer.files.deliveries.ownership import Ownership
 from peer.files.deliveries.records import note_shared
-from peer.files.source.scanned import Scanned
 from peer.files.deliveries.survey import Survey
+from peer.files.destination import Occupied, check_destination, explained
+from peer.files.partials.leftovers import written_stamp
+from peer.files.source.hash_cache import size_in
+from peer.files.source.scanned import Scanned
 from peer.progress import Fetched
 from peer.transfer.download.downloader import Cancelled
 from peer.transfer.download.request import ResolvedRequest
@@ -36,8 +37,8 @@ ASK_S: Final = 2.0
 
 
 class ListedVersions:
-    """Implements :class:`peer.files.deliveries.folder_rule.Versions` for ``request``, which fetches ``name``.
-    ``wanted`` is its manifest, if the caller has that."""
+    """Implements :class:`peer.files.deliveries.folder_rule.Versions` for ``request``, which fetches
+    ``name``. ``wanted`` is its manifest, if the caller has that."""
 
     def __init__(
         self, sources: Sources, request: ResolvedRequest, name: str, wanted: Manifest | None = None

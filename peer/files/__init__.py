@@ -32,8 +32,8 @@ These modules fetch:
 5. :mod:`.final_name` moves a first copy to its destination, and :mod:`.keeping` an update. That
    replaces directories with :mod:`.swapping` and :mod:`.moving_along`. Otherwise :mod:`.merging`
    replaces single files, with :mod:`.displacing`. :mod:`.read_gate` pauses uploads during the move.
-6. :mod:`.live_fetch` holds what the fetch of a live version leaves out, and :mod:`.refusals` finds what
-   its destination cannot take. :mod:`.unfinished` keeps the pieces of those files, and
+6. :mod:`.live_fetch` holds what the fetch of a live version leaves out, and :mod:`.refusals` finds
+   what its destination cannot take. :mod:`.unfinished` keeps the pieces of those files, and
    :mod:`.settled` tells the edit of a subscriber's user from the owner's.
 
 These modules let an update destroy only what a fetch has written:

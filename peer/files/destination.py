@@ -41,8 +41,8 @@ from tracker_raft.support.system.late_imports import LATE_IMPORT
 from tracker_raft.support.system.streams import UTF8_HINT
 
 if TYPE_CHECKING:
-    from peer.files.live_fetch import Live
     from peer.files.deliveries.ownership import Ownership
+    from peer.files.live_fetch import LiveFetch
 
 PART_NAME_BYTES_MAX = 200
 """The most bytes of the final name that go into the temporary name, which must stay below 255
@@ -262,7 +262,7 @@ def check_destination(
     *,
     update: bool = False,
     owned: Ownership | None = None,
-    live: Live | None = None,
+    live: LiveFetch | None = None,
 ) -> None:
     """Refuse a destination that could not be written at the end, before anything is fetched.
 
@@ -459,7 +459,8 @@ def is_no_content(path: str) -> bool:
 
 def is_left_by_fetch(place: str, name: str) -> bool:
     """Return whether ``place`` is an unfinished download. A file with such a name that others may
-    read is not, because a download is private until it is complete (:mod:`peer.files.partials.partial`)."""
+    read is not, because a download is private until it is complete
+    (:mod:`peer.files.partials.partial`)."""
     if not is_partial(name):
         return False
     mode = os.lstat(place).st_mode

@@ -34,7 +34,7 @@ PIECE: Final = (
 )
 MERGE: Final = ("merge.moved",)  # one entry that --include selects has its final name
 UPDATE: Final = ("update.linked",)  # the partial has hard links to the files that stay
-DISPLACE: Final = ("displace.hidden",)  # a follower has given a file its hidden name
+DISPLACE: Final = ("displace.hidden",)  # a subscriber has given a file its hidden name
 STORE: Final = (
     "store.removed",  # a content has left the store, its files are there
     "store.unlinked",  # one of its files is gone

@@ -71,7 +71,7 @@ class Room:
         return True
 
 
-class Live:
+class LiveFetch:
     """One fetch of a live name, over all versions to which it moves on. It waits for files that
     nobody serves for ``wait_s`` in all."""
 

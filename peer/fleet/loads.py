@@ -1,4 +1,4 @@
-"""Says which versions the followers of this process are loading now."""
+"""Says which versions the subscribers of this process are loading now."""
 
 from __future__ import annotations
 

@@ -8,8 +8,8 @@ from collections.abc import Callable, Generator, Sequence
 from contextlib import closing
 
 from peer.fetching.cancelling import cancellable
-from peer.following.outages import Lasting
 from peer.following.options import FollowingPeer, FollowOptions
+from peer.following.outages import OutageRetry
 from peer.following.replaced import ReplacedInPlace
 from peer.following.start import checked_for
 from peer.progress import Fetched, Progress
@@ -88,7 +88,7 @@ def follow(
                         return
 
 
-class _Lasting(Lasting):
+class _Lasting(OutageRetry):
     """Also tells the destination what the trackers name, which decides whether it serves."""
 
     _to: ReplacedInPlace

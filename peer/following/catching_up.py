@@ -1,11 +1,11 @@
-"""Decides when a follower gives up a version for the one that has replaced it. Pure.
+"""Decides when a subscriber gives up a version for the one that has replaced it. Pure.
 
 Rules
 -----
 * A version that was taken back is given up at once, and never delivered.
 * Otherwise it catches up by the rules of :mod:`peer.following.version_choice`.
 * A fetch is hopeless if it receives nothing for one patience
-  (:mod:`tracker_raft.support.lateness`). The follower waits twice as long after each such
+  (:mod:`tracker_raft.support.lateness`). The subscriber waits twice as long after each such
   fetch, so a link that is merely slow gets the time that it needs.
 * A fetch is also hopeless once its peers have lacked the rest for :data:`STARVED_S`, as after an
   edit of a shared file. That says nothing about the link, so the next fetch gets no more time.
@@ -29,11 +29,11 @@ DELIVERED_MAX: Final = 64
 
 
 class Pace:
-    """The state with which a follower decides whether to give up a fetch for a newer version."""
+    """The state with which a subscriber decides whether to give up a fetch for a newer version."""
 
     def __init__(self) -> None:
         self.delivered: deque[bytes] = deque(maxlen=DELIVERED_MAX)
-        """The contents that the follower has delivered, the newest one last."""
+        """The contents that the subscriber has delivered, the newest one last."""
         self._fetching: FileRecord | None = None
         """It is None during a read at an origin, whose files have no version yet."""
         self._is_lagging, self._stalls = False, 0

@@ -1,11 +1,11 @@
-"""Decides which version a follower fetches next, where no agent gives it orders. Pure.
+"""Decides which version a subscriber fetches next, where no agent gives it orders. Pure.
 
 Rules
 -----
 * A *look* says what the name means: the version of this host's link, or else that of the trackers,
   or else the files at its origin. Each look leads to one fetch at most.
-* A version is new if its files or its metadata differ from those that the follower has. One that
-  began without trackers is fetched once more if the follower seeds, but is not delivered again.
+* A version is new if its files or its metadata differ from those that the subscriber has. One that
+  began without trackers is fetched once more if the subscriber seeds, but is not delivered again.
 * After a fetch that was given up, or that has brought another version, it looks again at once.
 * Otherwise it waits for a change. It also looks after a pause if a fetch has failed, or if the
   change would go unnoticed, as that of a link or an origin does.
@@ -30,7 +30,7 @@ class Action(Enum):
     LOOK = auto()
     FETCH = auto()
     TELL = auto()
-    """Tell the program that the follower waits for another version."""
+    """Tell the program that the subscriber waits for another version."""
     WAIT = auto()
     PAUSE = auto()
     """Wait, but only for a limited time."""
@@ -64,9 +64,9 @@ class State(NamedTuple):
     has_tried: bool = False
     """Whether a fetch has followed the last look."""
     told: tuple[object, ...] | None = None
-    """The version for whose successor the program knows that the follower waits."""
+    """The version for whose successor the program knows that the subscriber waits."""
     read: tuple[str, bytes] | None = None
-    """The URL and the draft of the origin, if the follower has its files."""
+    """The URL and the draft of the origin, if the subscriber has its files."""
     backoff: Backoff = Backoff()
     missing: tuple[str, ...] = ()
     """The files of a live version that nobody has served."""

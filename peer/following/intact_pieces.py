@@ -1,4 +1,4 @@
-"""Knows which pieces of a version are at a follower's destination, where people work.
+"""Knows which pieces of a version are at a subscriber's destination, where people work.
 
 Rules
 -----
@@ -25,21 +25,21 @@ from pathlib import Path
 from typing import Final
 
 from peer.content.manifest import FileEntry, Kind, Manifest, parents_of
+from peer.files.deliveries.inventory import Inventory
+from peer.files.open_files import OpenFiles, fill
 from peer.files.source.changing_files import ChangingFiles, Hashed
 from peer.files.source.exclusions import Exclusions
 from peer.files.source.hash_cache import size_in, stamps_of
-from peer.files.deliveries.inventory import Inventory
-from peer.files.open_files import OpenFiles, fill
 from peer.files.source.scan import Scanned, SourceFile
+from peer.sharing.versions import AGAIN_BYTES_S
 from peer.support.file_buffer import file_buffer
 from peer.tasks.directory_watch import DirectoryWatch
 from peer.transfer.announce.file_monitor import IDLE_FILES_PER_S
-from peer.sharing.versions import AGAIN_BYTES_S
 from tracker_raft.errors import LocalError
 from tracker_raft.support.system import real_time as time
 
 UNWATCHED_FILES: Final = 5 * IDLE_FILES_PER_S
-"""How many files one :meth:`Unedited.sample` checks where the system reports nothing."""
+"""How many files one :meth:`IntactPieces.sample` checks where the system reports nothing."""
 OPENING_BYTES: Final = 4096
 """Opening a file costs about as much as hashing this many bytes."""
 
@@ -53,7 +53,7 @@ class _NoExclusions(Exclusions):
         return iter(())
 
 
-class Unedited:
+class IntactPieces:
     """The files at ``top``, compared with one version after the other. One thread at a time uses
     it. Other threads call ``wake`` when they have left something for :meth:`look`."""
 

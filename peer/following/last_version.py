@@ -1,4 +1,5 @@
-"""Records the version that a follower has, so that a restart needs no tracker to begin with it."""
+"""Records the version that a subscriber has, so that a restart needs no tracker to begin with
+it."""
 
 from __future__ import annotations
 
@@ -53,7 +54,7 @@ def _is_there(file: str) -> bool:
     return True
 
 
-class KeptFile:
+class LastVersionFile:
     """The file with the last version of ``reference`` in ``cluster``. None keeps nothing. The
     methods raise nothing, and a damaged file counts as missing.
 

@@ -28,12 +28,12 @@ PAUSE_MAX_S: Final = 30.0
 """The longest pause between two looks for a change that nothing reports."""
 LINK_S: Final = 0.1
 LINK_CHECKS: Final = 50
-"""A follower that cannot watch this host's link checks it this often in each pause, but at most
+"""A subscriber that cannot watch this host's link checks it this often in each pause, but at most
 every :data:`LINK_S`."""
 
 
-class Looks:
-    """The looks of one follower, which verify each version that it wants. ``on_heard`` learns
+class NameLookups:
+    """The looks of one subscriber, which verify each version that it wants. ``on_heard`` learns
     whether the trackers have answered, or this host has stood in for them."""
 
     def __init__(
@@ -107,7 +107,7 @@ class Looks:
 
     def wait(self, quiet_s: float, *, is_limited: bool) -> None:
         """Wait for a change since the last look, or with ``is_limited``, for a pause. That grows
-        with ``quiet_s``, the time for which the follower has had nothing to do."""
+        with ``quiet_s``, the time for which the subscriber has had nothing to do."""
         pause_s = min(max(quiet_s, RETRY_S), PAUSE_MAX_S)
         if self._linked is None:
             self.watch.wait(pause_s if is_limited else None, lambda: self.linked() is not None)

@@ -1,4 +1,4 @@
-"""The arguments of a follower, and what it needs of its peer."""
+"""The arguments of a subscriber, and what it needs of its peer."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.output.last_resort import always_heard
 
 LOG: Final = always_heard(logging.getLogger("peer.following"))
-"""The log of all followers. They work in the background, so it is their only voice."""
+"""The log of all subscribers. They work in the background, so it is their only voice."""
 
 
 class FollowingPeer(Protocol):
-    """The parts of a :class:`~peer.peer.Peer` that a follower uses."""
+    """The parts of a :class:`~peer.peer.Peer` that a subscriber uses."""
 
     @property
     def fetcher(self) -> Fetcher: ...

@@ -1,10 +1,10 @@
-"""Keeps a follower going through outages.
+"""Keeps a subscriber going through outages.
 
 Rules
 -----
-* A follower *runs* once a tracker has answered it, or once it has a version. From then on, only its
-  caller's deadline lets an outage end it. Before, silence may mean a wrong address.
-* A follower that cannot get the present version at its start begins with the one that it kept.
+* A subscriber *runs* once a tracker has answered it, or once it has a version. From then on, only
+  its caller's deadline lets an outage end it. Before, silence may mean a wrong address.
+* A subscriber that cannot get the present version at its start begins with the one that it kept.
 * It forgets that version when the trackers refuse the name.
 """
 
@@ -16,7 +16,7 @@ from dataclasses import replace
 from typing import Final, Protocol
 
 from peer.files.destination import NewerCopy
-from peer.following.last_version import KeptFile, KeptVersion
+from peer.following.last_version import KeptVersion, LastVersionFile
 from peer.following.name_lookups import after_first
 from peer.following.options import LOG, FollowingPeer, FollowOptions
 from peer.following.versions import Failure, Versions
@@ -37,13 +37,14 @@ from tracker_raft.support.output.hints import complete
 from tracker_raft.support.system.cancel import interrupted_by
 
 START_S: Final = 3.0
-"""How long a follower that has kept a version waits for the trackers before it begins with that."""
+"""How long a subscriber that has kept a version waits for the trackers before it begins with
+that."""
 
 
 class Destination(Protocol):
-    """The place where a follower has its files."""
+    """The place where a subscriber has its files."""
 
-    kept: KeptFile
+    kept: LastVersionFile
 
     def fetch(self, request: FetchRequest) -> Fetched: ...
 
@@ -51,7 +52,7 @@ class Destination(Protocol):
         """Check the files of a kept version, and ask no tracker. Raises :class:`P2PError`."""
 
 
-class Lasting:
+class OutageRetry:
     """Gives the versions that the trackers name, across their outages. One thread uses it."""
 
     def __init__(
@@ -108,7 +109,7 @@ class Lasting:
                 stop.wait(RETRY_S)
 
     def _starts_alone(self) -> bool:
-        """Return whether only the follower has a version, and no tracker answers soon."""
+        """Return whether only the subscriber has a version, and no tracker answers soon."""
         options, host = self._options, self._fetcher.sources.host
         if options.fresh or options.offline or self._to.kept.read() is None:
             return False

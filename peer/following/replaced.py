@@ -1,4 +1,4 @@
-"""The destination of a follower without a ``load`` function."""
+"""The destination of a subscriber without a ``load`` function."""
 
 from __future__ import annotations
 
@@ -9,13 +9,13 @@ from pathlib import Path
 from peer.content.manifest import Manifest
 from peer.fetching.destinations import name_of
 from peer.fetching.fetcher import Fetcher
-from peer.files.destination import place_for
-from peer.files.partials.leftovers import remove_leftovers
-from peer.files.mounts import KnownMount
 from peer.files.deliveries.records import note_destination, record_directory
-from peer.following.last_version import KeptFile, KeptVersion, key_of
-from peer.following.serve_policy import Offer
+from peer.files.destination import place_for
+from peer.files.mounts import KnownMount
+from peer.files.partials.leftovers import remove_leftovers
+from peer.following.last_version import KeptVersion, LastVersionFile, key_of
 from peer.following.options import LOG, FollowOptions
+from peer.following.serve_policy import ServePolicy
 from peer.progress import Fetched
 from peer.tasks import Cancel
 from peer.transfer.download.downloader import DownloadOptions
@@ -31,10 +31,10 @@ class ReplacedInPlace:
         self._place = place_for(options.dest, options.name, None, update=True)
         self._mount = KnownMount(self._place)
         self._last: Fetched | None = None
-        self.offer = Offer(fetcher, options)
+        self.offer = ServePolicy(fetcher, options)
         directory = record_directory(self._place)
         file = directory and directory / f"kept-{key_of(options.name)}"
-        self.kept = KeptFile(file, options.name, fetcher.sources.host.cluster())
+        self.kept = LastVersionFile(file, options.name, fetcher.sources.host.cluster())
 
     def fetch(self, request: FetchRequest) -> Fetched:
         seen: list[Manifest] = []

@@ -1,4 +1,4 @@
-"""Decides whether a follower serves the live version that it has.
+"""Decides whether a subscriber serves the live version that it has.
 
 Rules
 -----
@@ -7,7 +7,7 @@ Rules
 * It begins once the trackers have named a version of the name, so an offline start serves nothing.
   That may be a newer one, which nobody serves.
 * It stops when they refuse the name, or a version arrives that is not live.
-* A seed lasts until its result or its peer is closed. Any other service ends with the follower.
+* A seed lasts until its result or its peer is closed. Any other service ends with the subscriber.
 """
 
 from __future__ import annotations
@@ -29,8 +29,8 @@ from tracker_raft.protocol.records import FileRecord
 ASK_S: Final = 2.0
 
 
-class Offer:
-    """What one follower serves of its destination. Any thread may use it."""
+class ServePolicy:
+    """What one subscriber serves of its destination. Any thread may use it."""
 
     def __init__(self, fetcher: Fetcher, options: FollowOptions) -> None:
         self._fetcher, self._seeds = fetcher, options.seed

@@ -1,9 +1,9 @@
-"""Serves a live version from the destination of its follower.
+"""Serves a live version from the destination of its subscriber.
 
 Rules
 -----
-* A task does the work, so the follower waits for none of it, and an error is only a warning. With
-  ``seed``, the follower takes the first step itself, and gets the error.
+* A task does the work, so the subscriber waits for none of it, and an error is only a warning. With
+  ``seed``, the subscriber takes the first step itself, and gets the error.
 * It serves where a fetch would (:meth:`SharingService.for_download`).
 * A version stays served until its successor is, and after that while a peer downloads it.
 * From its delivery until it is served, a version is held without pieces. Otherwise the peers that
@@ -25,8 +25,8 @@ from peer.content.pieces import Span
 from peer.content.ranges import Ranges
 from peer.files.source.scan import Scanned
 from peer.files.source.shared_files import LosingFiles
+from peer.following.intact_pieces import IntactPieces
 from peer.following.options import LOG
-from peer.following.intact_pieces import Unedited
 from peer.support.boundary import BOUNDARY
 from peer.tasks import Scope
 from peer.transfer.announce.service import SharingService
@@ -38,7 +38,7 @@ GATHER_S: Final = 0.25
 STEP_S: Final = 0.25
 """A step begins to hash no further file after this time."""
 REST_S: Final = 0.01
-"""The shortest pause between two steps, in which the follower can take the lock."""
+"""The shortest pause between two steps, in which the subscriber can take the lock."""
 RETRY_S: Final = 30.0
 """The pause before another try, if this peer cannot listen."""
 
@@ -79,7 +79,7 @@ class Serving:
         self._scope: Scope | None = None
         self._wanted: Copy | None = None
         self._taken: Copy | None = None
-        self._files: Unedited | None = None
+        self._files: IntactPieces | None = None
         self._held: set[bytes] = set()
         self._arriving, self._arrivals = b"", object()
         """The content that is held without pieces, and its holder."""
@@ -93,7 +93,7 @@ class Serving:
                 self._wanted = copy
                 if self._scope is None:
                     scope = self._scope = self._service.child_scope()
-                    scope.spawn("follower-serve", lambda: self._run(scope))
+                    scope.spawn("subscriber-serve", lambda: self._run(scope))
                 if seed:
                     self._take(copy, seed=True)
         except P2PError as error:
@@ -191,7 +191,7 @@ class Serving:
         if self._files is not None and self._files.top != copy.top:
             self._files.close()
             self._files = None
-        files = self._files or Unedited(copy.top, self._service.open_files, self._woken.set)
+        files = self._files or IntactPieces(copy.top, self._service.open_files, self._woken.set)
         self._files = files
         files.turn_to(copy.manifest)
         self._held.add(files.content.id)

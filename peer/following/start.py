@@ -12,10 +12,10 @@ from typing import Any, TypeVar
 
 from peer.fetching.cancelling import cancellable
 from peer.fetching.fetcher import Fetcher
-from peer.following.subscription import Following, Handover, following
-from peer.following.outages import Lasting
 from peer.following.options import LOG, FollowingPeer, FollowOptions
+from peer.following.outages import OutageRetry
 from peer.following.replaced import ReplacedInPlace
+from peer.following.subscription import Following, Handover, following
 from peer.progress import Fetched
 from peer.tasks import Cancel
 from peer.transfer.download.downloader import Cancelled, DownloadOptions
@@ -37,7 +37,8 @@ def iterator(
     """Return the iterator that programs get. ``owner`` gives it its peer."""
     on_demand = partial(_on_demand, cancel)
     return following(
-        name, partial(run_follower, FollowOptions(name, dest, **options), owner, cancel, on_demand)
+        name,
+        partial(run_subscriber, FollowOptions(name, dest, **options), owner, cancel, on_demand),
     )
 
 
@@ -52,14 +53,14 @@ def checked_for(peer: FollowingPeer, options: FollowOptions) -> FollowOptions:
     return replace(options, name=name, offline=offline)
 
 
-def run_follower[AnyPeer: FollowingPeer, AnyHandover: Handover](
+def run_subscriber[AnyPeer: FollowingPeer, AnyHandover: Handover](
     options: FollowOptions,
     owner: Owner[AnyPeer],
     cancel: threading.Event | None,
     deliver: Callable[[AnyPeer, FollowOptions, AnyHandover, Cancel], None],
     handover: AnyHandover,
 ) -> None:
-    """Do the work of a follower's thread. ``deliver`` gives versions to the handover, until its
+    """Do the work of a subscriber's thread. ``deliver`` gives versions to the handover, until its
     token is set."""
     with owner() as peer, cancellable(cancel, options.progress) as (token, report):
         options = checked_for(peer, options)
@@ -86,7 +87,7 @@ def _on_demand(
     stop: Cancel,
 ) -> None:
     with closing(_ReplacedOnDemand(peer.fetcher, options, handover)) as destination:
-        lasting = Lasting(peer, peer.fetcher.sources.trackers, options, destination)
+        lasting = OutageRetry(peer, peer.fetcher.sources.trackers, options, destination)
         lasting.last = handover.last
         with closing(lasting.versions(stop)) as versions:
             for fetched in versions:

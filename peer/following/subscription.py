@@ -22,13 +22,13 @@ from tracker_raft.support.system.cancel import interrupted_by, interrupting
 from tracker_raft.support.unused import Reminder
 
 EXIT_S: Final = 5.0
-"""How long a program that ends waits for an unclosed follower, whose ``load`` may hang."""
+"""How long a program that ends waits for an unclosed subscriber, whose ``load`` may hang."""
 Versions = Callable[[Any, Cancel, Fetched | None], Generator[Fetched]]
 """Yields each version after the given one, until the token is set. It gets an owner first."""
 
 
 class Handover:
-    """Passes versions from a follower's thread to the program. It holds only the newest one."""
+    """Passes versions from a subscriber's thread to the program. It holds only the newest one."""
 
     def __init__(self, last: Fetched | None = None) -> None:
         self.last = last
@@ -43,7 +43,7 @@ class Handover:
         self._error: BaseException | None = None
         self._thread: Any = None
 
-    # -- the follower's side ----------------------------------------------------------------------
+    # -- the subscriber's side ----------------------------------------------------------------------
 
     @property
     def is_awaited(self) -> bool:
@@ -87,7 +87,7 @@ class Handover:
         with self._changed:
             if self.is_unused:
                 work = partial(contextvars.copy_context().run, self._work, run)
-                self._thread = THREADS.once("follower", work)
+                self._thread = THREADS.once("subscriber", work)
 
     @contextmanager
     def waiting(self, wake: Callable[[], object], thread: int = 0) -> Iterator[None]:
@@ -123,7 +123,7 @@ class Handover:
         with self._changed:
             if self._thread is None:
                 self.ended.set()
-            # A callback may close the follower, and so may a signal handler during a wait.
+            # A callback may close the subscriber, and so may a signal handler during a wait.
             is_inside = threading.get_ident() in self._waiters.values()
         if (
             not is_inside

@@ -35,8 +35,8 @@ delivered anyway."""
 
 
 class CancelWhenSuperseded(Cancel):
-    """A cancellation token that is also the progress callback of one fetch of a follower. It ends
-    the fetch when the follower ends or gives up the version.
+    """A cancellation token that is also the progress callback of one fetch of a subscriber. It ends
+    the fetch when the subscriber ends or gives up the version.
 
     ``record`` is None for a read at an origin, which is given up only if it is stalled. ``linked``
     gives the version of this host's link, if that decides.
@@ -82,7 +82,7 @@ class CancelWhenSuperseded(Cancel):
 
     def confirm(self) -> None:
         """Look once more, just before the delivery. Raises :class:`Cancelled` if the version was
-        taken back, or the follower has ended."""
+        taken back, or the subscriber has ended."""
         if self._record is not None and not self.is_set():
             self._look(CONFIRM_S)
             if self._is_taken_back:

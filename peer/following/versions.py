@@ -17,7 +17,7 @@ from peer.files.partials.leftovers import Relay, lack_of_room
 from peer.following import fetch_plan
 from peer.following.catching_up import Pace
 from peer.following.fetch_plan import Action, Meaning, State
-from peer.following.name_lookups import Looks, after_first
+from peer.following.name_lookups import NameLookups, after_first
 from peer.following.options import FollowingPeer, FollowOptions
 from peer.following.superseded import CancelWhenSuperseded
 from peer.progress import Fetched
@@ -31,7 +31,7 @@ from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.system import real_time as time
 
 DELETED_S: Final = 10.0, 200
-"""The interval at which a follower looks for deleted files of a live version. It is also at least
+"""The interval at which a subscriber looks for deleted files of a live version. It is also at least
 this multiple of the time that a look takes."""
 
 
@@ -43,8 +43,8 @@ class Failure(NamedTuple):
 
 
 class Versions:
-    """One run of a follower, which ends with ``stop`` or with an error. ``on_heard``: see
-    :class:`~peer.following.name_lookups.Looks`."""
+    """One run of a subscriber, which ends with ``stop`` or with an error. ``on_heard``: see
+    :class:`~peer.following.name_lookups.NameLookups`."""
 
     def __init__(
         self,
@@ -59,7 +59,7 @@ class Versions:
         self._has_halted = fetcher.sources.local.has_halted
         self._host, self._client, self._options = fetcher.sources.host, client, options
         self._fetch, self._stop, self._on_heard = fetch, stop, on_heard
-        self._looks = Looks(fetcher, client, options, stop, on_heard)
+        self._looks = NameLookups(fetcher, client, options, stop, on_heard)
         self._state, self._pace, self._relay = State(), Pace(), Relay()
         self._usual = FetchRequest(
             options.name, DownloadOptions(), options.dest, link=options.link, seed=options.seed
@@ -72,7 +72,7 @@ class Versions:
         self._keeps_newer = False
         """Whether the last fetch has left a newer copy alone, which may go on for days."""
         self._busy_s = time.monotonic()
-        """The time at which the follower last did more than look and wait."""
+        """The time at which the subscriber last did more than look and wait."""
 
     def after(self, last: Fetched | None) -> Generator[Fetched | Failure]:
         """Yield the outcome of each fetch, without repeating the version ``last``."""
@@ -149,7 +149,10 @@ class Versions:
         served, self._served = self._served, None
         self._looks.watch.skip_history()
         superseded = CancelWhenSuperseded(
-            *(self._looks.watch, wanted, self._stop, options.progress),
+            self._looks.watch,
+            wanted,
+            self._stop,
+            options.progress,
             pace=self._pace,
             has_halted=self._has_halted,
             linked=self._looks.linked,

@@ -138,7 +138,9 @@ class Holds:
                 _log.warning(
                     "%r has moved on, and an S3 client has read its former version for another "
                     "%g s. To get the new one, let it pause for %g s, or use another access key",
-                    *(reference, BEHIND_S, PAUSE_S),
+                    reference,
+                    BEHIND_S,
+                    PAUSE_S,
                 )
             return put_newest(self._holds, (load, reference), hold, ENTRIES_MAX)
 

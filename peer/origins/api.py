@@ -8,9 +8,9 @@ from typing import Unpack
 from peer.api import PeerSettings, with_peer_settings
 from peer.fleet.pushing.pushing_peer import PushingPeer
 from peer.fleet.pushing.request import PushRequest
-from peer.peer import Peer
 from peer.origins.pushing.urls import PublishedArtifact as PublishedArtifact
 from peer.origins.pushing.urls import UrlPublication
+from peer.peer import Peer
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.errors import BadRequest
 from tracker_raft.origins.protocol.image_names import names_a_registry

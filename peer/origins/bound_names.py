@@ -23,9 +23,9 @@ from peer.fetching.destinations import has_size_of_file, place_of_file
 from peer.fetching.fetcher import Fetcher
 from peer.fetching.sources import Sources
 from peer.fetching.updating import Updating
-from peer.files.destination import behind_symlink, place_for
 from peer.files.deliveries.local_copy import LocalCopy
 from peer.files.deliveries.ownership import Ownership
+from peer.files.destination import behind_symlink, place_for
 from peer.fleet.fetching.source import AgentAndStore
 from peer.origins.known import KnownOrigins
 from peer.transfer.download.downloader import Cancelled, Download, DownloadOptions

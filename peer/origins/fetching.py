@@ -31,11 +31,11 @@ from typing import Final, Protocol
 from msgspec import Struct
 
 from peer.content.manifest import Kind, Manifest, content_id
-from peer.files.destination import is_vacant
 from peer.files.deliveries.local_copy import LocalCopy
+from peer.files.destination import is_vacant
 from peer.files.partials.partial import BeingFetched, remove_left
-from peer.files.source.scan import Scanned
 from peer.files.partials.piece_files import PieceFiles
+from peer.files.source.scan import Scanned
 from peer.origins.attempts import despite_changes
 from peer.origins.claims import LISTING_S, ClaimHolder
 from peer.origins.draft import as_drafted, check_size, draft_of, listing_id, part_pieces_for

@@ -172,7 +172,9 @@ def _file_of(size: int, headers: Mapping[str, str]) -> OriginFile:
     version, stated = _version_of(headers), stated_hash(headers)
     modified = headers.get("Last-Modified", "")
     return OriginFile(
-        *("", size, version),
+        "",
+        size,
+        version,
         sha256=stated if len(stated) == 32 else b"",
         git_blob=stated if len(stated) == 20 else b"",
         stated=stated,

@@ -230,7 +230,9 @@ class FsspecOrigin:
                 version = str(self._ask("modified", place) or "")
         size, has_tag = int(info["size"]), any(map(info.get, _TAGS))
         return OriginFile(
-            *(path, size, version.strip('"')),
+            path,
+            size,
+            version.strip('"'),
             place=place,
             has_only_a_time=not has_tag,
             modified_s=seconds_of(next(filter(None, map(info.get, _TIMES)), None)),

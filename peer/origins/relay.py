@@ -49,8 +49,8 @@ class SetAside:
 
 
 class Relay(Unstored):
-    """The :class:`~peer.files.source.shared_files.Content` of ``manifest``, whose ``files`` are at the
-    origin of ``reader``. Any thread may use it until :meth:`close`."""
+    """The :class:`~peer.files.source.shared_files.Content` of ``manifest``, whose ``files`` are at
+    the origin of ``reader``. Any thread may use it until :meth:`close`."""
 
     complete = True
 

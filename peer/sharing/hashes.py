@@ -13,15 +13,14 @@ from typing import Final
 
 from peer.content.editing import edited
 from peer.content.manifest import Kind, Manifest, Symlink, piece_bytes_for
-from peer.files.source import hash_cache
-from peer.files.source import scan
+from peer.files.open_files import fill
+from peer.files.source import hash_cache, scan
 from peer.files.source.changing_files import Hashed
 from peer.files.source.hash_cache import CONTENT_BYTES_MIN, Remembered, is_settled, stamps_of
 from peer.files.source.listing import ListedFile, Listing, SourceFile
-from peer.files.open_files import fill
 from peer.files.source.writers import Writers
-from peer.support.file_buffer import file_buffer
 from peer.sharing.settling import EMPTY, Entry
+from peer.support.file_buffer import file_buffer
 from tracker_raft.errors import LocalError
 from tracker_raft.support.system import real_time as time
 

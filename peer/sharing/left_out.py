@@ -25,13 +25,25 @@ EDITORS_FILES: Final = (
 """The swap and lock files that editors keep beside a document. They hold unsaved text, and change
 without a save."""
 DESKTOPS_FILES: Final = (
-    *(".DS_Store", "._*", "Icon\r", ".directory"),  # Finder and Dolphin
-    *("Thumbs.db", "ehthumbs.db", "[Dd]esktop.ini", "*:Zone.Identifier"),  # Explorer, also in WSL
+    ".DS_Store",
+    "._*",
+    "Icon\r",
+    ".directory",  # Finder and Dolphin
+    "Thumbs.db",
+    "ehthumbs.db",
+    "[Dd]esktop.ini",
+    "*:Zone.Identifier",  # Explorer, also in WSL
 )
 """The files in which file managers keep views, thumbnails and attributes. Looking changes them."""
 DESKTOPS_DIRECTORIES: Final = (
-    *(".Spotlight-V100", ".fseventsd", ".TemporaryItems", ".DocumentRevisions-V100", ".Trashes"),
-    *("$RECYCLE.BIN", "System Volume Information", ".Trash-[0-9]*"),
+    ".Spotlight-V100",
+    ".fseventsd",
+    ".TemporaryItems",
+    ".DocumentRevisions-V100",
+    ".Trashes",
+    "$RECYCLE.BIN",
+    "System Volume Information",
+    ".Trash-[0-9]*",
 )
 """The directories in which systems keep the index and the deleted files of a volume."""
 _EDITORS: Final = compile_patterns(EDITORS_FILES)

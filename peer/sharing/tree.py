@@ -2,7 +2,8 @@
 
 Rules
 -----
-* The entries equal those of :func:`peer.files.source.listing.walk`, whose rules decide about each one.
+* The entries equal those of :func:`peer.files.source.listing.walk`, whose rules decide about each
+  one.
 * A report only says where to look. A directory is read again, with all below it, if it has come,
   was replaced, or has another ignore file.
 * A file has one report for all its hard links, so the others are looked up by its inode.
@@ -26,14 +27,13 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from peer.content.manifest import LIMITS, Kind
-from peer.files.source import listing
-from peer.files.source import protected
+from peer.files.source import listing, protected
 from peer.files.source.hash_cache import stamps_of
 from peer.files.source.listing import Directory, ListedFile, Listing, SourceFile
 from peer.files.source.mistakes import IGNORE_FILE
-from peer.tasks.directory_watch import DirectoryWatch
 from peer.sharing.known_disks import KnownDisks
 from peer.sharing.settling import EMPTY, Changes, Entry, any_file, entries_of, is_file
+from peer.tasks.directory_watch import DirectoryWatch
 from tracker_raft.errors import LocalError, P2PError
 
 IF_AWAY: Final = (

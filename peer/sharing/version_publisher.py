@@ -13,9 +13,9 @@ from contextlib import suppress
 from typing import Protocol, Self
 
 from peer.files.source.shared_files import Content
+from peer.sharing.records import Recorder
 from peer.trackers import Trackers
 from peer.transfer.announce.publishing import move_tag, publishing
-from peer.sharing.records import Recorder
 from tracker_raft.client.calls.publishing import publish_after, publish_if, with_other_mark
 from tracker_raft.errors import Busy, Conflict, NotFound, Unavailable
 from tracker_raft.protocol.fields import check_tag
@@ -54,7 +54,7 @@ def require_free(keepers: Keepers, name: str) -> None:
         raise NotWatchable(f"{why}; nothing was shared. Watch the files under another name")
 
 
-class OwnName:
+class VersionPublisher:
     """The name of a watched share. ``record`` is the version that it has published last."""
 
     def __init__(

@@ -16,25 +16,18 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from peer.content.manifest import Kind, Manifest
-from peer.files.source import protected
-from peer.files.source import scan
+from peer.files.source import protected, scan
 from peer.files.source.changes import was_written_to
 from peer.files.source.changing_files import ChangingFiles
 from peer.files.source.listing import Listing, absolute
 from peer.files.source.offered import list_path, warnings_of
 from peer.files.source.selection import Selection
-from peer.support.boundary import BOUNDARY
-from peer.tasks.directory_watch import DirectoryWatch
-from peer.transfer.announce.file_monitor import FILES_MAX, IDLE_FILES_PER_S
-from peer.transfer.announce.publishing import Shared
-from peer.transfer.announce.service import SharingService, Withdrawn
-from peer.transfer.announce.sources import Lister, newest_of, served_manifest, why_not_empty
 from peer.sharing.hashes import Hashes
 from peer.sharing.in_use import InUse, Logs
 from peer.sharing.known_disks import KnownDisks
 from peer.sharing.left_out import WatchedSelection
-from peer.sharing.version_publisher import Keepers, NameLost, NotWatchable, OwnName, require_free
 from peer.sharing.records import Recorder, records_directory
+from peer.sharing.restart_rules import RESTART, with_restart
 from peer.sharing.settling import (
     IF_GROWING,
     IF_INDEPENDENT,
@@ -44,9 +37,21 @@ from peer.sharing.settling import (
     entries_of,
     if_restless,
 )
-from peer.sharing.restart_rules import RESTART, with_restart
 from peer.sharing.tree import Tree
+from peer.sharing.version_publisher import (
+    Keepers,
+    NameLost,
+    NotWatchable,
+    VersionPublisher,
+    require_free,
+)
 from peer.sharing.versions import Versions
+from peer.support.boundary import BOUNDARY
+from peer.tasks.directory_watch import DirectoryWatch
+from peer.transfer.announce.file_monitor import FILES_MAX, IDLE_FILES_PER_S
+from peer.transfer.announce.publishing import Shared
+from peer.transfer.announce.service import SharingService, Withdrawn
+from peer.transfer.announce.sources import Lister, newest_of, served_manifest, why_not_empty
 from tracker_raft.errors import BadRequest, Forbidden, LocalError, P2PError
 from tracker_raft.protocol.fields import check_new_name
 from tracker_raft.protocol.meta import checked_meta, given_meta
@@ -157,7 +162,7 @@ class Watcher:
             content = self._begin(listing, errors, start)
             self._has_begun, self._newest = True, None
             self._settled: bytes = content.id
-            self._own = OwnName.first(
+            self._own = VersionPublisher.first(
                 self._client,
                 self._keepers,
                 self._name,
@@ -358,7 +363,9 @@ class Watcher:
         """Return the time until the path may be published."""
         record = self._own.record  # a write of unknown outcome may have changed it
         step = self._settling.seen(
-            *(self._tree.kind, written, time.monotonic()),
+            self._tree.kind,
+            written,
+            time.monotonic(),
             has_files=self._tree.has_files,
             is_served=record.content == self._settled and self._versions.serves(record.content),
         )

@@ -6,8 +6,8 @@ content from many peers, and a *seeder* serves contents to them.
 
 A piece is verified before it is written, so a download need not trust the bytes of any peer.
 :mod:`.download.pipeline` receives a piece and passes it to
-:meth:`peer.files.partials.piece_files.PieceFiles.put`, which compares its SHA-256 with the manifest. Only then
-does the piece count as present, and only then do other peers learn of it.
+:meth:`peer.files.partials.piece_files.PieceFiles.put`, which compares its SHA-256 with the
+manifest. Only then does the piece count as present, and only then do other peers learn of it.
 
 Read the parts in this order:
 

@@ -17,7 +17,7 @@ from unittest.mock import patch
 from peer import Peer, PeerLimits, Progress
 from peer.files.source.scan import SourceFile
 from peer.limits import DEFAULT_TUNING
-from peer.transfer.swarm.scheduler import Swarm
+from peer.transfer.swarm.scheduler import PieceScheduler
 from tracker_raft.errors import P2PError
 
 NAME = "chaos/swarm"
@@ -51,9 +51,9 @@ def peak_mib() -> int:
 
 def fetch(peer: Peer, path: Path) -> None:
     told: list[Progress] = []
-    ban = Swarm.ban
+    ban = PieceScheduler.ban
 
-    def note(swarm: Swarm, other: str, reason: str) -> None:
+    def note(swarm: PieceScheduler, other: str, reason: str) -> None:
         ban(swarm, other, reason)
         say(event="banned", peer=other)
 
@@ -62,7 +62,7 @@ def fetch(peer: Peer, path: Path) -> None:
             told.append(moment)
             say(event="some")
 
-    patch.object(Swarm, "ban", note).start()
+    patch.object(PieceScheduler, "ban", note).start()
     # Whoever starts with the liar alone waits for the seeders.
     patch.dict(vars(DEFAULT_TUNING), grace_s=LIMITS.stall_timeout_s).start()
     try:

@@ -21,7 +21,7 @@ from tracker_raft import Cluster, TrackerClient
 from tracker_raft.client.trust.joining import join_cluster
 from tracker_raft.errors import Conflict, Forbidden
 from tracker_raft.identity.credentials import DIRECTORY, Credentials
-from tracker_raft.identity.join_token import JoinLine
+from tracker_raft.identity.join_token import JoinToken
 from tracker_raft.testing import Workload
 from tracker_raft.testing.nemeses import READY_S
 from tracker_raft.versions import NEWEST
@@ -98,7 +98,7 @@ def test_an_upgraded_cluster_gets_an_identity_under_load(
             assert load.failed == []
             own = Credentials(cluster.data_dir / "n2" / DIRECTORY)
             with TrackerClient(cluster.endpoints, identity=own) as operator:
-                line = JoinLine.parse(operator.join_line("publisher"))
+                line = JoinToken.parse(operator.join_line("publisher"))
             joined = join_cluster(line, tmp_path / "load", "load")
             monkeypatch.setenv("P2P_IDENTITY", str(joined.directory))
             with Workload(cluster, operations_s=100) as load:

@@ -13,7 +13,7 @@ from tracker_raft import Cluster, RotateMode, TrackerClient
 from tracker_raft.client.trust.joining import join_cluster
 from tracker_raft.identity import credentials
 from tracker_raft.identity.credentials import Credentials
-from tracker_raft.identity.join_token import JoinLine
+from tracker_raft.identity.join_token import JoinToken
 from tracker_raft.testing import Workload
 from tracker_raft.testing.nemeses import READY_S
 
@@ -37,7 +37,7 @@ def test_a_rotation_under_load_fails_no_call(
     is left behind with the old ones."""
     with Cluster.up(3, secure=True, deadline_s=READY_S) as cluster, ThreadPoolExecutor(1) as pool:
         with TrackerClient(cluster.endpoints, identity=cluster.identity) as boss:
-            line = JoinLine.parse(boss.join_line("publisher"))
+            line = JoinToken.parse(boss.join_line("publisher"))
             joined = join_cluster(line, tmp_path / "load", "load")
             monkeypatch.setenv("P2P_IDENTITY", str(joined.directory))
             with Workload(cluster, operations_s=100) as load:

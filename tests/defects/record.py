@@ -20,8 +20,7 @@ from tracker_raft.raft.dispatch import Dispatcher
 from tracker_raft.raft.election import driver, timeout, transfer
 from tracker_raft.raft.election.policy import Elections
 from tracker_raft.raft.election.timeout import ElectionTimeout
-from tracker_raft.raft.engine import replication
-from tracker_raft.raft.engine import filters
+from tracker_raft.raft.engine import filters, replication
 from tracker_raft.raft.log import records, segments
 from tracker_raft.raft.log.journal import SEGMENT_BYTES
 from tracker_raft.raft.log.segments import SegmentFiles
@@ -33,10 +32,7 @@ from tracker_raft.raft.reconfiguration.leader import Reconfiguration
 from tracker_raft.raft.snapshot.manager import SnapshotManager
 from tracker_raft.raft.startup.stored_members import StoredMembers
 from tracker_raft.raft.transport.append_epochs import AppendEpochs
-from tracker_raft.server import backups
-from tracker_raft.server import session_owners
-from tracker_raft.server import requests
-from tracker_raft.server import watches
+from tracker_raft.server import backups, requests, session_owners, watches
 from tracker_raft.support.net import sockets
 from tracker_raft.support.net.budgets import Budget, SessionShares
 from tracker_raft.support.output.rare_log import RareLog

@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 from store_driver import PIECE, fill, store_for
 
+from peer.files.deliveries.delivered_versions import WrittenVersions
 from peer.files.deliveries.ownership import Ownership
 from peer.files.source.scan import scan
-from peer.files.deliveries.delivered_versions import WrittenVersions
 from peer.fleet.store.copying import copy_out
 
 ANN, BOB, TEAM = 54321, 54322, 54320

@@ -8,10 +8,10 @@ from pathlib import Path
 
 from store_driver import PIECE, fill, store_for
 
+from peer.files.deliveries.delivered_versions import WrittenVersions
 from peer.files.deliveries.inventory import Inventory
 from peer.files.deliveries.ownership import Ownership
 from peer.files.source.scan import scan
-from peer.files.deliveries.delivered_versions import WrittenVersions
 
 DIRECTORY = None
 LONG_AGO_NS = 10**18

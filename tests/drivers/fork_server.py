@@ -65,9 +65,14 @@ def show_as(words, environment):
     middle = ctypes.addressof(text) + len(first)
     layout = (ctypes.c_uint64 * 13)(  # struct prctl_mm_map; proc(5) numbers the fields
         *(int(fields[number]) for number in (26, 27, 45, 46, 47)),
-        *(_libc.sbrk(ctypes.c_long(0)), int(fields[28])),
-        *(middle - len(first), middle, middle, middle + len(second)),
-        *(0, 0xFFFFFFFF << 32),  # no new auxiliary vector or executable
+        _libc.sbrk(ctypes.c_long(0)),
+        int(fields[28]),
+        middle - len(first),
+        middle,
+        middle,
+        middle + len(second),
+        0,
+        0xFFFFFFFF << 32,  # no new auxiliary vector or executable
     )
     prctl(SET_MM, MM_MAP, ctypes.addressof(layout), ctypes.sizeof(layout))
     name = ctypes.create_string_buffer(os.fsencode(Path(words[0]).name))

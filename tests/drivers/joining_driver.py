@@ -23,7 +23,7 @@ from tracker_raft.errors import (
 from tracker_raft.identity import authority, credentials
 from tracker_raft.identity.credentials import Credentials
 from tracker_raft.identity.issuer import Issuer
-from tracker_raft.identity.join_token import JoinLine
+from tracker_raft.identity.join_token import JoinToken
 from tracker_raft.identity.principal import AccessRole
 from tracker_raft.protocol.trackers import ReadLog
 
@@ -37,8 +37,8 @@ class Host:
     data_dir: Path
     operator: TrackerClient
 
-    def line(self, role: AccessRole = AccessRole.READER, **more: int) -> JoinLine:
-        return JoinLine.parse(self.operator.join_line(role, **more))
+    def line(self, role: AccessRole = AccessRole.READER, **more: int) -> JoinToken:
+        return JoinToken.parse(self.operator.join_line(role, **more))
 
     def logged(self, operation: str) -> int:
         """How often the log has this operation."""

@@ -15,8 +15,7 @@ from peer.files import live_fetch
 from peer.files.source.changing_files import ChangingFiles
 from peer.files.source.exclusions import Exclusions
 from peer.files.source.scan import SourceFile, scan
-from peer.following import name_lookups
-from peer.following import versions
+from peer.following import name_lookups, versions
 from peer.transfer.download import downloader
 from peer.transfer.download.request import DownloadOptions, FetchRequest
 from tracker_raft.client.calls.publishing import publish_after

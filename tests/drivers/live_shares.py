@@ -10,9 +10,9 @@ from types import SimpleNamespace
 from reports import all_reported
 
 import peer
-from peer.tasks import directory_watch, path_events
 from peer.sharing import records, versions, watcher
 from peer.sharing.live import beginning, reading, sharing
+from peer.tasks import directory_watch, path_events
 from tracker_raft.errors import Unavailable
 
 NAME = "docs"

@@ -21,8 +21,8 @@ from tuning import tune
 from waiting import LIMIT_S, wait_until
 
 from peer.content.pieces import Run
-from peer.files.source import scan as scan_module
 from peer.files.open_files import OpenFiles
+from peer.files.source import scan as scan_module
 from peer.files.source.scan import scan
 from peer.files.source.shared_files import Content, SharedFiles
 from peer.limits import PeerLimits

@@ -13,7 +13,7 @@ from instances import Instances
 from peer import Peer
 from tracker_raft import new_secret, recover, restore, take_backup
 from tracker_raft.client.trust.joining import join_cluster
-from tracker_raft.identity.join_token import JoinLine
+from tracker_raft.identity.join_token import JoinToken
 from tracker_raft.raft.reconfiguration import history_keeper
 
 NAME, STABLE = "models/a", "models/a@stable"
@@ -39,7 +39,7 @@ class RestoredService:
         """Return a peer with a key of its own, which outlasts the restore."""
         identity = self.top / "user"
         if not identity.exists():
-            join_cluster(JoinLine.parse(self.tracker.invite("operator")), identity, "ann")
+            join_cluster(JoinToken.parse(self.tracker.invite("operator")), identity, "ann")
         return self._ends.enter_context(Peer(self.tracker.endpoints, identity=identity, **options))
 
     @property

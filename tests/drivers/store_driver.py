@@ -6,8 +6,8 @@ import os
 from pathlib import Path
 
 from peer.content.manifest import Manifest, content_id
-from peer.files.source.scan import Scanned, scan
 from peer.files.partials.piece_files import PieceFiles
+from peer.files.source.scan import Scanned, scan
 
 PIECE = 16 * 1024
 

@@ -16,7 +16,7 @@ from collections.abc import Callable
 from peer.content.pieces import PieceMap, Run
 from peer.content.ranges import Ranges
 from peer.transfer.swarm.decisions import Done, RequestRun, Wait
-from peer.transfer.swarm.scheduler import Swarm
+from peer.transfer.swarm.scheduler import PieceScheduler
 
 NEWS_S = 0.05
 LATENCY_S = 0.01
@@ -37,9 +37,9 @@ class Node:
 
     def __init__(self, world: World, name: str, up_bytes_s: float, seeds: bool) -> None:
         self.world, self.name, self.up_bytes_s = world, name, up_bytes_s
-        self.brain: Swarm | None = None
+        self.brain: PieceScheduler | None = None
         if not seeds:
-            self.brain = Swarm(random.Random(f"{world.seed}{name}"))
+            self.brain = PieceScheduler(random.Random(f"{world.seed}{name}"))
             self.brain.described(world.pieces)
         self.queues: dict[str, deque[Request]] = {}
         self.sending = False

@@ -53,7 +53,8 @@ class Serving:
     async def connect(self, source: str = "127.0.0.1", tls: ssl.SSLContext | None = None) -> Client:
         """One that has not said hello, from this address of the machine."""
         streams = await asyncio.open_connection(
-            *("127.0.0.1", self.config.client_bind.port),
+            "127.0.0.1",
+            self.config.client_bind.port,
             local_addr=(source, 0),
             ssl=tls,
             server_hostname=None if tls is None else "",

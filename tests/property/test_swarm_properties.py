@@ -28,7 +28,7 @@ from peer.transfer.swarm.decisions import (
     RequestRun,
     Wait,
 )
-from peer.transfer.swarm.scheduler import Swarm
+from peer.transfer.swarm.scheduler import PieceScheduler
 
 PIECE = 64
 NOW_S = 100.0
@@ -68,7 +68,7 @@ class SwarmModel(RuleBasedStateMachine):
     @initialize(sizes=st.lists(st.integers(0, 9 * PIECE), max_size=8), seed=st.integers(0, 2**32))
     def begin(self, sizes: list[int], seed: int) -> None:
         self.pieces = PieceMap(sizes, PIECE)
-        self.swarm = Swarm(random.Random(seed))
+        self.swarm = PieceScheduler(random.Random(seed))
         self.swarm.described(self.pieces)
         self.now_s = NOW_S
         self.verified: set[int] = set()
@@ -242,7 +242,7 @@ def run_pieces(run: Run) -> range:
 @given(st.lists(peers, max_size=20), st.sets(st.integers(0, 20)))
 def test_the_manifest_is_asked_of_one_at_a_time(order: list[str], drops: set[int]) -> None:
     """Broken if a slow peer blocks the manifest, or all are asked at once."""
-    swarm = Swarm(random.Random(1))
+    swarm = PieceScheduler(random.Random(1))
     asked: str | None = None
     for step, peer in enumerate(order):
         swarm.connected(peer)

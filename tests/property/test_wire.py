@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest, TooLarge
-from tracker_raft.identity.join_token import JoinLine
+from tracker_raft.identity.join_token import JoinToken
 from tracker_raft.protocol import wire
 from tracker_raft.protocol.access import Enroll, ObtainIdentity
 
@@ -229,7 +229,7 @@ def test_a_conversation_is_readable_with_its_bytes_counted() -> None:
 
 def test_a_log_shows_no_secret() -> None:
     """Broken: whoever reads a log with P2P_WIRE_DEBUG can join with a line that is still valid."""
-    line = JoinLine((Address("10.0.0.1", 7000),), bytes(32), bytes(range(100, 120)))
+    line = JoinToken((Address("10.0.0.1", 7000),), bytes(32), bytes(range(100, 120)))
     request = Enroll(line.secret, b"request", "ann").to_wire()
     for message in (request, ObtainIdentity(str(line)).to_wire()):
         shown = str(wire.elide({"id": 1, **message}))

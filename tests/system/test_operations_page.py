@@ -17,7 +17,7 @@ import tracker_raft
 from peer import Peer
 from tracker_raft import Cluster, NotFound, Removed, TrackerClient, TrackerNode
 from tracker_raft.client.trust.joining import join_cluster
-from tracker_raft.identity.join_token import JoinLine
+from tracker_raft.identity.join_token import JoinToken
 
 DOCS = Path(__file__).parents[2] / "docs"
 
@@ -62,7 +62,7 @@ def test_an_operator_runs_the_examples_in_order(own_machine, monkeypatch):
         client = nodes["n3"].client
         tracker_raft.join(client.join_line("operator"), name="ops")
         for user in ("ann", "bob", "eve", "zoe"):
-            join_cluster(JoinLine.parse(client.join_line("publisher")), own_machine / user, user)
+            join_cluster(JoinToken.parse(client.join_line("publisher")), own_machine / user, user)
         keys = {key.name: key.key for key in client.certificates()}
         before = client.authorities()
 

@@ -19,7 +19,7 @@ from peer.fleet.agent_socket import location
 from tracker_raft.cli import node
 from tracker_raft.cli.common import APP, EXIT_REMOVED
 from tracker_raft.config import Address
-from tracker_raft.identity.join_token import JoinLine
+from tracker_raft.identity.join_token import JoinToken
 
 ROOT = Path(__file__).parents[2]
 UNITS = sorted((ROOT / "deploy" / "systemd").iterdir())
@@ -207,7 +207,7 @@ def test_the_documented_environment_is_that_of_a_tracker(
     typed = next(line for line in PAGE.splitlines() if line.startswith("    tracker2$ (umask"))
     written = dict(re.findall(r"(P2P_NODE_\w+)=([^\\]+)", typed))
     assert written.pop("P2P_NODE_JOIN") == "TOKEN"
-    line = JoinLine((Address("10.0.0.1", 7000),), bytes(32), bytes(20))
+    line = JoinToken((Address("10.0.0.1", 7000),), bytes(32), bytes(20))
     monkeypatch.setenv("P2P_NODE_JOIN", str(line))
     assert len(written) == 3
     for name, value in {**written, "P2P_NODE_DATA_DIR": str(tmp_path)}.items():

@@ -7,7 +7,7 @@ from tracker_raft.client.trust.joining import ensure_joined
 from tracker_raft.cluster import identities
 from tracker_raft.cluster.local import Cluster
 from tracker_raft.errors import BadRequest, Forbidden
-from tracker_raft.identity.join_token import JoinLine
+from tracker_raft.identity.join_token import JoinToken
 from tracker_raft.identity.signer_trust import SignerTrust
 from tracker_raft.protocol.files import Publish
 from tracker_raft.protocol.signatures import Signature
@@ -17,7 +17,7 @@ from tracker_raft.protocol.signatures import Signature
 def test_the_choice_is_passed_on_kept_and_changed(tmp_path):
     def invite(cluster, **options):
         with TrackerClient(cluster.endpoints, identity=cluster.identity) as client:
-            return JoinLine.parse(client.join_line(**options))
+            return JoinToken.parse(client.join_line(**options))
 
     with Cluster.up(1, data_dir=tmp_path / "t", trust="cluster") as cluster:
         line = invite(cluster)

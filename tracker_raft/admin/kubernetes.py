@@ -27,7 +27,7 @@ from tracker_raft.fleet.kubernetes.keeper import Keeper, KeptIdentity
 from tracker_raft.fleet.kubernetes.labels import copy_labels
 from tracker_raft.fleet.kubernetes.servers import NodeServers, run_beside_server
 from tracker_raft.identity import credentials
-from tracker_raft.identity.join_token import JoinLine
+from tracker_raft.identity.join_token import JoinToken
 from tracker_raft.identity.own_clusters import own_name
 from tracker_raft.identity.principal import AccessRole
 from tracker_raft.raft.startup.data_directory import cluster_in
@@ -201,7 +201,7 @@ def join(line: str, authorities: str) -> None:
     if place is None:
         raise LocalError(f"{NO_HOME}; nothing was done")
     hashes = [*map(bytes.fromhex, authorities.split())]
-    joined = admit_node(JoinLine.parse(line), hashes, place, own_name())
+    joined = admit_node(JoinToken.parse(line), hashes, place, own_name())
     record_joined()
     log.info("this node is %s", joined.principal)
 

@@ -29,7 +29,7 @@ from tracker_raft.config import ID_RULE, NODE_ID, Address, MachineLimits
 from tracker_raft.errors import BadRequest, Conflict, Forbidden, LocalError, OtherFounding, P2PError
 from tracker_raft.fleet.cli.host_keys import HostKeys
 from tracker_raft.identity.credentials import Credentials
-from tracker_raft.identity.join_token import ADDRESSES_MAX, TEXT_CHARS_MAX, JoinLine, secret_in
+from tracker_raft.identity.join_token import ADDRESSES_MAX, TEXT_CHARS_MAX, JoinToken, secret_in
 from tracker_raft.identity.signer_trust import SignerTrust
 from tracker_raft.protocol.access import TOKEN_TTL_MAX_MS, AccessRole
 from tracker_raft.protocol.operation import ID_CHARS
@@ -134,14 +134,14 @@ def invite(
             raise BadRequest(f"--for {duration(valid_s)}: expected at most {duration(most_s)}")
         line = client.join_line(role, name=name, uses=uses, valid_s=valid_s, trust=trust)
     if addresses:
-        line = str(dataclasses.replace(JoinLine.parse(line), trackers=addresses))
+        line = str(dataclasses.replace(JoinToken.parse(line), trackers=addresses))
     echo(line)
     who = f"up to {uses} machines" if uses > 1 else name or "one machine"
     as_tracker = f"{APP} node --join TOKEN --id ID --data-dir DIR --listen HOST:PORT"
     how = as_tracker if role == AccessRole.TRACKER else f"{APP} join TOKEN"
     named = f" under the name {name}" if name and uses > 1 else ""
     echo(f"{who} can join as {role}{named} within {duration(valid_s)}, with '{how}'", err=True)
-    hosts = [one.host for one in JoinLine.parse(line).trackers]
+    hosts = [one.host for one in JoinToken.parse(line).trackers]
     if all(map(says_loopback, hosts)):
         echo(
             "the token has only loopback addresses, so it works only on this machine. For others, "
@@ -193,7 +193,7 @@ def join(line: str, name: str | None, replace: bool) -> None:
         line = _typed_line()
     arguments.hide(secret_in(line))
     try:
-        meant = JoinLine.parse(line)
+        meant = JoinToken.parse(line)
         if name is not None and not NODE_ID.fullmatch(name):
             raise BadRequest(f"--name {name!r}: expected {ID_RULE}")
     except BadRequest as error:
@@ -263,7 +263,7 @@ def _typed_line() -> str:
     while len(data) <= TEXT_CHARS_MAX and (row := sys.stdin.buffer.readline(TEXT_CHARS_MAX + 1)):
         data += row
         with suppress(BadRequest):
-            return str(JoinLine.parse(decoded(data)))
+            return str(JoinToken.parse(decoded(data)))
         if sys.stdin.isatty() and data.strip() and not row.strip():
             break  # an empty row after a wrong line
     with suppress(BadRequest):

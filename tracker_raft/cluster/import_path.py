@@ -30,9 +30,26 @@ from pkgutil import iter_modules
 from typing import Final
 
 LIBRARIES: Final = (
-    *("click", "cryptography", "h11", "msgpack", "numpy", "pathspec", "platformdirs", "psutil"),
-    *("pyfastcdc", "pysyncobj", "rich", "sortedcontainers", "urllib3", "zstandard"),
-    *("_cffi_backend", "cffi", "markdown_it", "mdurl", "pygments", "typing_extensions"),
+    "click",
+    "cryptography",
+    "h11",
+    "msgpack",
+    "numpy",
+    "pathspec",
+    "platformdirs",
+    "psutil",
+    "pyfastcdc",
+    "pysyncobj",
+    "rich",
+    "sortedcontainers",
+    "urllib3",
+    "zstandard",
+    "_cffi_backend",
+    "cffi",
+    "markdown_it",
+    "mdurl",
+    "pygments",
+    "typing_extensions",
 )
 """The top-level modules of the dependencies, and then of theirs."""
 OWN: Final = "tracker_raft"

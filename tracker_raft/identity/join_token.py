@@ -36,7 +36,7 @@ _TRUST = "trust="
 
 
 @dataclass(frozen=True, slots=True)
-class JoinLine:
+class JoinToken:
     """An invitation to join a cluster: its trackers, the hash of its authority, and a secret.
     ``str()`` gives the token. ``repr()`` does not show the secret."""
 

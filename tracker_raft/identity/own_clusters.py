@@ -143,7 +143,9 @@ def remember(tracker: Address, data_dir: Path) -> None:
     if len(problems) == len(places):
         log.warning(
             "commands with the address %s need --identity %s: %s",
-            *(tracker, data_dir / credentials.DIRECTORY, "; ".join(problems)),
+            tracker,
+            data_dir / credentials.DIRECTORY,
+            "; ".join(problems),
         )
 
 

@@ -2,7 +2,7 @@
 
 The fleet has work in an entry for one of three reasons:
 
-* A table that follows names and swarms has a row (:attr:`.other_parts.Fleet.followers`).
+* A table that follows names and swarms has a row (:attr:`.other_parts.Fleet.dependents`).
 * A time has come that it has named as its next expiry.
 * An operation of the entry may call it (:meth:`FleetWork.wake`).
 
@@ -22,12 +22,12 @@ from tracker_raft.protocol.changes import Place
 class FleetWork(TimedPart):
     """Stands for the fleet's timed ``parts`` among the parts of the state."""
 
-    def __init__(self, parts: Sequence[TimedPart], followers: Sequence[Sized]) -> None:
+    def __init__(self, parts: Sequence[TimedPart], dependents: Sequence[Sized]) -> None:
         self.parts = parts
         self.rests_until_ms: float = 0
         """The logical time before which the fleet has no work. Each entry in which it works asks
         its tables for this time again. Callers only read it."""
-        self._followers = followers
+        self._dependents = dependents
 
     def tables(self) -> tuple[Table, ...]:
         return tuple(table for part in self.parts for table in part.tables())
@@ -38,7 +38,7 @@ class FleetWork(TimedPart):
 
     def rest(self, time_ms: int) -> None:
         """Ask the tables how long they need no entry, after the one at ``time_ms``."""
-        due_ms = 0 if any(self._followers) else self.next_expiry_ms(time_ms)
+        due_ms = 0 if any(self._dependents) else self.next_expiry_ms(time_ms)
         self.rests_until_ms = math.inf if due_ms is None else due_ms
 
     def expire(self, now_ms: int) -> None:
@@ -47,7 +47,7 @@ class FleetWork(TimedPart):
                 part.expire(now_ms)
 
     def end_entry(self, now_ms: int, place: Place) -> None:
-        if now_ms >= self.rests_until_ms or any(self._followers):
+        if now_ms >= self.rests_until_ms or any(self._dependents):
             for part in self.parts:
                 part.end_entry(now_ms, place)
             self.rest(now_ms)

@@ -25,7 +25,7 @@ class Fleet(Protocol):
     """The agents, with those that have gone."""
     placed: Sized
     """The references that are placed."""
-    followers: Sequence[Sized]
+    dependents: Sequence[Sized]
     """The tables whose rows must follow the changes of names and swarms, in the same entry."""
     by_name: Sequence[Sized]
     """The tables that :meth:`name_removed` changes."""

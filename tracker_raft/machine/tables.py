@@ -55,7 +55,7 @@ LETS_FLEET_REST: Final = frozenset(
     {cls.op for cls, run in HANDLERS.items() if run.__module__ in _EVERYDAY}
     | {OpenSession.op, CloseSession.op, RENEW_MANY}
 )
-"""The operations that change no rights, and give the fleet work only through its followers. Any
+"""The operations that change no rights, and give the fleet work only through its dependents. Any
 other one wakes the fleet for its entry (:mod:`.fleet_work`)."""
 
 MIGRATIONS: Final = (
@@ -129,7 +129,7 @@ class Tables:
         )
         self.fleet: Fleet = FleetTables(self.placements, self.pushes)
         timed = self.pushes, self.placements  # pushes before the copies of what they have staged
-        self.fleet_work = FleetWork(timed, self.fleet.followers)
+        self.fleet_work = FleetWork(timed, self.fleet.dependents)
         self.bound_names: BoundNames = self.origins
         self.parts: tuple[StatePart, ...] = (
             self.changes,  # first: they are written soon, and later ones then need not be tracked

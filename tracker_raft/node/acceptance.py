@@ -41,7 +41,7 @@ _WAITS: Final = frozenset({Cause.NO_MEMBER, Cause.LOST_MEMORY})
 
 
 class StandingHost(Protocol):
-    """What :class:`Standing` needs from its tracker."""
+    """What :class:`AcceptanceMonitor` needs from its tracker."""
 
     is_embedded: bool
 
@@ -52,7 +52,7 @@ class StandingHost(Protocol):
         """Start again as a tracker of ``cluster``, if the settings leave the name open."""
 
 
-class Standing:
+class AcceptanceMonitor:
     """Judges the refusals that one tracker hears. ``now`` is the time of its event loop."""
 
     def __init__(

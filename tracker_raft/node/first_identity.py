@@ -12,7 +12,7 @@ from pathlib import Path
 from tracker_raft.config import Address, NodeConfig, is_loopback
 from tracker_raft.errors import BadRequest, LocalError, P2PError
 from tracker_raft.identity.credentials import Credentials
-from tracker_raft.identity.join_token import ADDRESSES_MAX, JoinLine
+from tracker_raft.identity.join_token import ADDRESSES_MAX, JoinToken
 from tracker_raft.identity.renewal import renew_own
 from tracker_raft.identity.secret import MARKER, ClusterSecret
 from tracker_raft.identity.signer_trust import SignerTrust
@@ -22,7 +22,7 @@ log = logging.getLogger(__name__)
 
 
 def is_wanted(
-    data_dir: Path, line: JoinLine | None, listens: tuple[Address, ...], members: int, secure: bool
+    data_dir: Path, line: JoinToken | None, listens: tuple[Address, ...], members: int, secure: bool
 ) -> bool:
     """Whether a tracker in ``data_dir`` gets an identity, if it has none.
 
@@ -143,7 +143,7 @@ def require_way_in(config: NodeConfig) -> None:
 
 
 def choose_trust(
-    own: Credentials, config: NodeConfig, trust: SignerTrust, line: JoinLine | None
+    own: Credentials, config: NodeConfig, trust: SignerTrust, line: JoinToken | None
 ) -> None:
     """Apply ``--trust`` if this tracker begins a cluster. Otherwise the cluster has chosen."""
     if own.signer_trust is trust:
@@ -159,7 +159,9 @@ def choose_trust(
         log.warning(
             "--trust counts only at the first start of a cluster, so it stays %s; "
             "'p2p-cluster trust %s --data-dir %s' changes it",
-            *(own.signer_trust, trust, data_dir),
+            own.signer_trust,
+            trust,
+            data_dir,
         )
 
 
@@ -176,7 +178,7 @@ def _renew(own: Credentials) -> None:
             own.reload()
 
 
-def prepare(directory: Path, node: str, line: JoinLine | None, advertised: Address) -> Credentials:
+def prepare(directory: Path, node: str, line: JoinToken | None, advertised: Address) -> Credentials:
     """The credentials of tracker ``node`` in ``directory``, made if there are none.
 
     They come from ``line``; without one, they are those of a new cluster. An interrupted start is

@@ -17,7 +17,7 @@ from msgspec import Struct
 from tracker_raft.config import DEFAULT_CLUSTER, Address, HttpConfig, Member, NodeConfig, RaftTiming
 from tracker_raft.errors import BadRequest
 from tracker_raft.identity import credentials
-from tracker_raft.identity.join_token import SCHEME, JoinLine
+from tracker_raft.identity.join_token import SCHEME, JoinToken
 from tracker_raft.identity.secret import FAMILY, ClusterSecret, read_secret
 from tracker_raft.identity.signer_trust import SignerTrust
 from tracker_raft.node import listening
@@ -57,7 +57,7 @@ class Start(Struct, frozen=True):
 
     config: NodeConfig
     trackers: Sequence[Address]
-    line: JoinLine | None
+    line: JoinToken | None
     trust: SignerTrust | None
     secret: ClusterSecret | None = None
 
@@ -103,13 +103,21 @@ class NodeOptions(Struct, frozen=True):
         """Decide how the tracker starts. This reads the data directory and resolves host names, but
         writes nothing. Raises :class:`BadRequest`."""
         secret = self._read_secret()
-        line = JoinLine.parse(self.join) if self.join and SCHEME in self.join else None
+        line = JoinToken.parse(self.join) if self.join and SCHEME in self.join else None
         cluster = self.cluster
         if cluster is None:
             cluster = cluster_in(self.data_dir) or DEFAULT_CLUSTER
         config = node_config(
-            *(self.node, self.data_dir, self.listen, self.raft_listen, self.members),
-            *(self.advertise, cluster, self.insecure, self.secure, line),
+            self.node,
+            self.data_dir,
+            self.listen,
+            self.raft_listen,
+            self.members,
+            self.advertise,
+            cluster,
+            self.insecure,
+            self.secure,
+            line,
             by_secret=secret is not None,
         )
         if config.identity is None and (self.secure or line):
@@ -173,7 +181,7 @@ def node_config(
     cluster: str,
     insecure: bool,
     secure: bool = False,
-    line: JoinLine | None = None,
+    line: JoinToken | None = None,
     *,
     by_secret: bool = False,
 ) -> NodeConfig:

@@ -27,8 +27,8 @@ from tracker_raft.fleet.server.requests import AgentRequests
 from tracker_raft.identity.credentials import DIRECTORY, Credentials
 from tracker_raft.identity.principal import AccessRole
 from tracker_raft.identity.protection import Protection
+from tracker_raft.node.acceptance import AcceptanceMonitor
 from tracker_raft.node.displacement import Displacement
-from tracker_raft.node.acceptance import Standing
 from tracker_raft.origins.mirror_counts import MirrorUse
 from tracker_raft.origins.server import MirrorRequests
 from tracker_raft.raft.log.directory import Directory, DiskWriter, ThreadWriter
@@ -73,7 +73,9 @@ def within_descriptors(config: NodeConfig, limit: int, *, is_shared: bool = Fals
             logging.INFO if is_shared else logging.WARNING,
             "the limit of open files is %d (ulimit -n, LimitNOFILE): this tracker serves at most "
             "%d clients instead of %d",
-            *(limit, served, wanted),
+            limit,
+            served,
+            wanted,
         )
     limits = replace(
         limits,
@@ -139,7 +141,7 @@ class Tracker:
         self.is_embedded = is_embedded
         self._may_rename = config.takes_name
         self._new_name: str | None = None
-        self._standing: Standing | None = None
+        self._standing: AcceptanceMonitor | None = None
         self.boot = secrets.token_hex(8)
         self.boundary = Boundary()
         self._stop = asyncio.Event()
@@ -207,7 +209,7 @@ class Tracker:
             )
             parts.callback(replica.close)
             links.owner = replica
-            standing = self._standing = Standing(config, replica, links, self, loop.time)
+            standing = self._standing = AcceptanceMonitor(config, replica, links, self, loop.time)
             parts.callback(standing.close)
             services = TrackerServices()
             own, control, server = self._make_server(replica, links, protection, standing, services)
@@ -287,7 +289,7 @@ class Tracker:
         replica: Replica,
         links: TcpLinks,
         protection: Protection,
-        standing: Standing,
+        standing: AcceptanceMonitor,
         services: TrackerServices,
     ) -> tuple[OwnIdentity, Admin, Server]:
         """Create the tracker's own identity, its handler of control operations, and the server for

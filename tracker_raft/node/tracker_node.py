@@ -23,7 +23,7 @@ from typing import TYPE_CHECKING, Final, NoReturn, Self
 from tracker_raft.config import Address, NodeConfig, RaftTiming
 from tracker_raft.errors import BadArgument, BadRequest, LocalError, NoLeader, P2PError, Unsupported
 from tracker_raft.identity.credentials import DIRECTORY, Credentials
-from tracker_raft.identity.join_token import JoinLine
+from tracker_raft.identity.join_token import JoinToken
 from tracker_raft.identity.principal import AccessRole
 from tracker_raft.identity.signer_trust import SignerTrust
 from tracker_raft.node import first_identity, joining
@@ -420,7 +420,7 @@ class TrackerNode:
                 "this cluster has no identity, so it has no join tokens. Found it with secret= or "
                 "secure=True in a new directory, or give its founders members= instead of join="
             )
-        line = JoinLine.parse(self.client.join_line(role, name=name, uses=uses, valid_s=valid_s))
+        line = JoinToken.parse(self.client.join_line(role, name=name, uses=uses, valid_s=valid_s))
         config = self._started()
         only_here = {joining.local_address(config)} - {config.client_advertised}
         return str(replace(line, trackers=tuple(a for a in line.trackers if a not in only_here)))

@@ -21,8 +21,8 @@ Modules, in reading order
    :mod:`.founding_check` keeps the clients of another founding out.
 2. :mod:`.time_slices` shares the time of the loop, and :mod:`.buffers` limits the bytes that are
    held for clients.
-3. :mod:`.session_owners` checks that a client may use a request session, and :mod:`.own_signatures` that it
-   signs with its own key. :mod:`.leases` answers renewals, and logs them in batches.
+3. :mod:`.session_owners` checks that a client may use a request session, and :mod:`.own_signatures`
+   that it signs with its own key. :mod:`.leases` answers renewals, and logs them in batches.
    :mod:`.outage` extends leases after an outage. :mod:`.loopback_peers` leaves the addresses that a
    caller cannot reach out of a reply.
 4. :mod:`.long_polls` ends waiting requests a few at a time, and :mod:`.watches` holds the watches.

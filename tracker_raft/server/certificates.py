@@ -126,7 +126,7 @@ class Certificates:
 
         client, deadline_s, _ = asking
         self._replica.read(
-            *(Level.LINEARIZABLE, 0, deadline_s, go_on), owner=client.owner, holder=client
+            Level.LINEARIZABLE, 0, deadline_s, go_on, owner=client.owner, holder=client
         )
 
     def _check(self, role: str | None, wanted: Enroll) -> str:

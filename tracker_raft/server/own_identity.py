@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Final
 from tracker_raft.errors import Conflict, LocalError, P2PError
 from tracker_raft.identity import known_founding, protection
 from tracker_raft.identity.credentials import Credentials
-from tracker_raft.identity.join_token import JoinLine
+from tracker_raft.identity.join_token import JoinToken
 from tracker_raft.identity.protection import Protection
 from tracker_raft.protocol.access import IdentityMode, SetIdentity
 from tracker_raft.protocol.entries import pack_operation
@@ -164,10 +164,10 @@ class OwnIdentity:
         once."""
         if self._replica.machine.settings.identity is IdentityMode.OFF:
             raise Conflict("identity is not offered in this cluster; nothing was done")
-        parsed = JoinLine.parse(line) if line else None
+        parsed = JoinToken.parse(line) if line else None
         self._keep(self._loop.create_task(self._obtain(parsed, answer)))
 
-    async def _obtain(self, line: JoinLine | None, answer: ReplyCallback) -> None:
+    async def _obtain(self, line: JoinToken | None, answer: ReplyCallback) -> None:
         try:
             async with self._obtaining:
                 if self.protection.credentials is None:
@@ -183,7 +183,7 @@ class OwnIdentity:
             answer(LocalError(f"the certificate was not stored: {error}").to_wire(), NOWHERE)
 
 
-def _obtain(directory: Path, links: TcpLinks, line: JoinLine | None) -> Credentials:
+def _obtain(directory: Path, links: TcpLinks, line: JoinToken | None) -> Credentials:
     """Return this tracker's credentials: stored ones, new ones from joining with ``line``, or those
     of a new identity. Run it in a thread, as it blocks and its imports are slow."""
     from tracker_raft.client.trust.joining import join_as_tracker

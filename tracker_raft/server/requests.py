@@ -69,9 +69,9 @@ from tracker_raft.server.invitations import InvitationBoard
 from tracker_raft.server.leases import Leases
 from tracker_raft.server.loopback_peers import reachable
 from tracker_raft.server.own_signatures import check_signer
-from tracker_raft.server.session_owners import User, admit, check_secret
 from tracker_raft.server.peer_polls import PollCallback
 from tracker_raft.server.services import ClientRequest, Handler, Services
+from tracker_raft.server.session_owners import User, admit, check_secret
 from tracker_raft.server.time_slices import RoundBudget
 from tracker_raft.server.watches import Watches
 from tracker_raft.server.write_queues import JOB_HOLD_S, WriteQueues

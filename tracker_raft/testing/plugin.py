@@ -19,8 +19,14 @@ from tracker_raft.support.exports import is_windows
 from tracker_raft.testing.default_cluster import DefaultCluster
 
 SETTINGS = (
-    *("nodes", "network", "secure", "agents"),
-    *("election_timeout_s", "deadline_s", "log_level", "log_format"),
+    "nodes",
+    "network",
+    "secure",
+    "agents",
+    "election_timeout_s",
+    "deadline_s",
+    "log_level",
+    "log_format",
 )
 LOG_LINES = 40
 MARKER = (

@@ -14,7 +14,7 @@ from tracker_raft.client.trust.joining import join_cluster
 from tracker_raft.cluster.local import Cluster
 from tracker_raft.errors import BadRequest
 from tracker_raft.identity.credentials import Credentials
-from tracker_raft.identity.join_token import JoinLine
+from tracker_raft.identity.join_token import JoinToken
 from tracker_raft.identity.principal import AccessRole
 
 JOIN_S: Final = 60.0
@@ -53,7 +53,7 @@ class Users:
                 f"it without secure=False"
             )
         with TrackerClient(self._cluster) as operator:
-            line = JoinLine.parse(operator.join_line(role, name=name, deadline_s=JOIN_S))
+            line = JoinToken.parse(operator.join_line(role, name=name, deadline_s=JOIN_S))
         # Numbered, because a file system may not tell "Ann" from "ann".
         place = self._directory / f"{len(self._joined) + 1}-{name}"
         return join_cluster(line, place, name, deadline_s=JOIN_S)

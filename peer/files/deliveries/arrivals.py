@@ -1,5 +1,6 @@
 """Follows the files of a partial from their last check to their destination, and records their
-stamps there (:mod:`peer.files.deliveries.inventory`). A file that anything else touches is not recorded."""
+stamps there (:mod:`peer.files.deliveries.inventory`). A file that anything else touches is not
+recorded."""
 
 from __future__ import annotations
 
@@ -9,9 +10,9 @@ from contextlib import suppress
 from typing import Final
 
 from peer.content.manifest import Manifest
-from peer.files.source.hash_cache import change_time_in, size_in, stamps_of
 from peer.files.deliveries.inventory import Inventory
 from peer.files.deliveries.stamps import file_clock_after, file_clock_ns
+from peer.files.source.hash_cache import change_time_in, size_in, stamps_of
 
 FEW_FILES: Final = 1000
 """A first copy of more files does not look at them after the move, which changes few stamps."""

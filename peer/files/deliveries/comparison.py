@@ -12,24 +12,24 @@ from functools import cached_property
 
 from peer.content.manifest import Kind, Manifest, Symlink, parents_of
 from peer.content.paths import is_within, topmost
-from peer.files.destination import is_no_content
 from peer.files.deliveries.differences import Differences
 from peer.files.deliveries.displacing import is_displaced
 from peer.files.deliveries.inventory import Inventory, OnPiece
 from peer.files.deliveries.known_files import KnownFiles
-from peer.files.live_fetch import Live
 from peer.files.deliveries.ownership import Ownership
-from peer.files.partials.partial import Partial
 from peer.files.deliveries.rename_plan import Comparison
 from peer.files.deliveries.survey import Survey
-from peer.files.volume import shows_executables
 from peer.files.deliveries.wholes import selected_wholes
+from peer.files.destination import is_no_content
+from peer.files.live_fetch import LiveFetch
+from peer.files.partials.partial import Partial
+from peer.files.volume import shows_executables
 
 
 class Comparer:
     """Compares the destination of ``partial`` with the part of ``manifest`` that it has selected at
-    first. The options are those of :class:`~peer.files.deliveries.update.Update`. ``owned`` is None if every
-    file may go. The methods raise :class:`OSError` and :class:`LocalError`."""
+    first. The options are those of :class:`~peer.files.deliveries.update.Update`. ``owned`` is None
+    if every file may go. The methods raise :class:`OSError` and :class:`LocalError`."""
 
     def __init__(
         self,
@@ -40,7 +40,7 @@ class Comparer:
         include: Sequence[str],
         owned: Ownership | None,
         links: bool,
-        live: Live | None,
+        live: LiveFetch | None,
     ) -> None:
         self._inventory, self._partial, self._include = inventory, partial, include
         self._owned, self._links, self._live = owned, links, live

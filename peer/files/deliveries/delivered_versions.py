@@ -1,15 +1,15 @@
 """Records which files the fetches of each name have written to a destination.
 
-The record is a directory in the user's state (:mod:`peer.files.deliveries.records`), so the destination holds
-nothing extra. A fetch records its version before the first file moves. A lost record loses no
-file: what is not recognised counts as the user's.
+The record is a directory in the user's state (:mod:`peer.files.deliveries.records`), so the
+destination holds nothing extra. A fetch records its version before the first file moves. A lost
+record loses no file: what is not recognised counts as the user's.
 
 * ``CONTENT.KEY.manifest`` lists entries that a fetch may have left. ``KEY`` is a hash of the name.
   Release 0.10.0 left it out, and its subscriber's name is in a file ``kept-*``.
 * ``notes`` is a map with the fields of :class:`Notes`.
-* ``settled`` belongs to live versions (:mod:`peer.files.deliveries.last_delivery`). Without that file, a record with
-  a single manifest says that this version was delivered. Where files have not arrived, small
-  manifests list the older entries that are still at their paths.
+* ``settled`` belongs to live versions (:mod:`peer.files.deliveries.last_delivery`). Without that
+  file, a record with a single manifest says that this version was delivered. Where files have not
+  arrived, small manifests list the older entries that are still at their paths.
 """
 
 from __future__ import annotations
@@ -26,8 +26,8 @@ import msgpack
 
 from peer.content.manifest import Manifest, decode
 from peer.content.paths import entry_at, is_listed, is_within, part_of, with_entries
+from peer.files.deliveries.last_delivery import LastDelivery
 from peer.files.deliveries.records import IN_USE, identity_of, note_destination, record_directory
-from peer.files.deliveries.last_delivery import Settled
 from peer.files.volume import NO_ROOM
 from tracker_raft.errors import P2PError
 from tracker_raft.support.system import forks, locks
@@ -80,8 +80,8 @@ class WrittenVersions:
         self.notes = self._saved_notes = _NO_NOTES
         self._stored: dict[str, tuple[str, bytes]] = {}
         """The key and the content id of each file that was read or written."""
-        self._settled: Settled | None = None
-        self._saved_settled: Settled | None = None
+        self._settled: LastDelivery | None = None
+        self._saved_settled: LastDelivery | None = None
         self._is_claimed = self._is_noted = False
         self._full: int | None = None
         """The error number of the last write, if that had no room."""
@@ -118,7 +118,7 @@ class WrittenVersions:
         if self._settled == self._saved_settled:  # else the disk has refused the newer one
             self._settled = None
             with suppress(OSError):
-                self._settled = Settled.decode((self._directory / "settled").read_bytes())
+                self._settled = LastDelivery.decode((self._directory / "settled").read_bytes())
             self._saved_settled = self._settled
 
     def _of(self, key: str) -> dict[bytes, Manifest]:
@@ -147,11 +147,13 @@ class WrittenVersions:
         return self.notes.folder in ((), identity_of(self.destination))
 
     @property
-    def settled(self) -> Settled:
+    def settled(self) -> LastDelivery:
         """The last finished delivery."""
         if self._settled is not None:
             return self._settled
-        return Settled(next(iter(self.manifests))) if len(self.manifests) == 1 else Settled()
+        return (
+            LastDelivery(next(iter(self.manifests))) if len(self.manifests) == 1 else LastDelivery()
+        )
 
     def owner_has_left(self, path: str, new: Manifest) -> bool:
         """Return whether ``new`` has the file or symlink at ``path`` that a fetch has brought
@@ -226,14 +228,16 @@ class WrittenVersions:
                 (joined := with_entries(part, rest)).encode()
                 part, others = joined, {x: one for x, one in others.items() if one is not base}
         behind = frozenset(x for x in settled.behind if not is_replaced(x)).union(missing)
-        self._settled = Settled(part.id, behind) if is_settled and self.syncs else Settled()
+        self._settled = (
+            LastDelivery(part.id, behind) if is_settled and self.syncs else LastDelivery()
+        )
         self._finish(_without(others.values(), is_replaced) | {part.id: part})
 
     def settle(self, manifest: Manifest, missing: Collection[str]) -> None:
         """Record that a live version was delivered, except for the entries ``missing``."""
         behind = frozenset(x for x in missing if not self.owner_has_left(x, manifest))
         others = [one for key, one in self.manifests.items() if key != manifest.id and behind]
-        self._settled = Settled(manifest.id, behind) if self.syncs else Settled()
+        self._settled = LastDelivery(manifest.id, behind) if self.syncs else LastDelivery()
         left = _without(others, lambda path: not is_within(path, behind))
         self._finish(left | {manifest.id: manifest})
 

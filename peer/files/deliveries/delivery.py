@@ -5,9 +5,10 @@ Rules
 * Files that replace something are synced before they move, and their directory afterwards. So a
   power cut leaves old or new bytes. Other files are synced only on request, as with ``cp``.
 * They have the destination's rights before they move (:mod:`peer.files.deliveries.kept_rights`).
-* An update leaves the files alone that are right already (:mod:`peer.files.deliveries.update`), and destroys
-  only those that it may (:mod:`peer.files.deliveries.keep_user_edits`).
-* What a fetch of a directory or a subscriber writes is recorded (:mod:`peer.files.deliveries.ownership`).
+* An update leaves the files alone that are right already (:mod:`peer.files.deliveries.update`), and
+  destroys only those that it may (:mod:`peer.files.deliveries.keep_user_edits`).
+* What a fetch of a directory or a subscriber writes is recorded
+  (:mod:`peer.files.deliveries.ownership`).
 * For a live version, and where a volume cannot really rename a directory, each file moves in its
   own step. A subscriber always syncs a live version, or a power cut would look like an edit.
 * A command that is asked to stop must leave no mix of two versions. So callers move and settle
@@ -27,6 +28,8 @@ from typing import TYPE_CHECKING, BinaryIO, Final
 from peer.content.file_filter import selector_of
 from peer.content.manifest import Kind, Manifest
 from peer.files import failpoints
+from peer.files.deliveries.kept_rights import KeptRights, give_on, warn_of_lost_access
+from peer.files.deliveries.syncing import sync_all
 from peer.files.destination import (
     check_at_the_end,
     exists,
@@ -35,13 +38,11 @@ from peer.files.destination import (
     must_stay,
 )
 from peer.files.final_name import give_name
-from peer.files.deliveries.kept_rights import KeptRights, give_on, warn_of_lost_access
-from peer.files.partials.leftovers import leave_replaced, remove_leftovers, written_stamp
 from peer.files.names import check_names
 from peer.files.open_files import sync_name, sync_open
+from peer.files.partials.leftovers import leave_replaced, remove_leftovers, written_stamp
 from peer.files.partials.partial import Partial
 from peer.files.removal import directories_below, files_below, remove
-from peer.files.deliveries.syncing import sync_all
 from peer.files.volume import local_volume, moves_directories, volume_at
 from tracker_raft.support.system.late_imports import LATE_IMPORT
 from tracker_raft.support.system.rights import rights_at
@@ -50,9 +51,9 @@ if TYPE_CHECKING:
     from peer.files.deliveries.arrivals import Arrivals
     from peer.files.deliveries.inventory import Inventory, OnPiece
     from peer.files.deliveries.keep_user_edits import Switch
-    from peer.files.live_fetch import Live
     from peer.files.deliveries.ownership import Ownership
     from peer.files.deliveries.update import Update
+    from peer.files.live_fetch import LiveFetch
 
 _DESCRIPTORS: Final = Path("/proc/self/fd")
 
@@ -80,7 +81,7 @@ class Delivery:
         owned: Ownership | None,
         inventory: Inventory | None = None,
         links: bool = False,
-        live: Live | None = None,
+        live: LiveFetch | None = None,
     ) -> None:
         self._partial, self._source, self._destination = partial, source, destination
         self._manifest, self._include = manifest, include
@@ -106,7 +107,9 @@ class Delivery:
             check_names(self._manifest, self._partial.path)
         else:
             with LATE_IMPORT:
-                from peer.files.deliveries.refusals import refused_paths  # most versions are not live
+                from peer.files.deliveries.refusals import (
+                    refused_paths,  # most versions are not live
+                )
             written = None if self._owned is None else self._owned.written
             live.refuse(self._manifest, refused_paths(self._manifest, self._partial.path, written))
             live.refuse(self._manifest, live.room.crowded_out)
@@ -123,7 +126,9 @@ class Delivery:
     def _clear_killed_switch(self) -> None:
         if self._owned is not None and self._update:
             with LATE_IMPORT:
-                from peer.files.deliveries.keep_user_edits import clear_killed_switch  # only an update loads it
+                from peer.files.deliveries.keep_user_edits import (
+                    clear_killed_switch,  # only an update loads it
+                )
             clear_killed_switch(self._owned)
 
     @property
@@ -149,7 +154,7 @@ class Delivery:
         )
         return self.changes
 
-    def _leave_out_refused(self, live: Live) -> None:
+    def _leave_out_refused(self, live: LiveFetch) -> None:
         with LATE_IMPORT:
             from peer.files.deliveries.refusals import refused_arrivals
         manifest, partial, changes = self._manifest, self._partial, self.changes

@@ -23,9 +23,9 @@ from pathlib import Path
 from typing import Final
 
 from peer.files import failpoints
+from peer.files.deliveries.known_files import KnownFiles
 from peer.files.destination import exists, is_directory, shortened
 from peer.files.final_name import give_name, move_to_new
-from peer.files.deliveries.known_files import KnownFiles
 from peer.files.partials.leftovers import written_stamp
 from tracker_raft.support.output.last_resort import always_heard
 from tracker_raft.support.system import real_time as time

@@ -26,14 +26,14 @@ from typing import Final, Protocol
 from peer.content.file_filter import FileSelection, select_files, selector_of
 from peer.content.manifest import Kind, Manifest
 from peer.content.paths import part_of
-from peer.files.destination import Occupied, is_no_content, is_vacant
-from peer.files.source.hash_cache import modification_time_in, size_in
 from peer.files.deliveries.inventory import Inventory, OnPiece
 from peer.files.deliveries.known_files import KnownFiles
 from peer.files.deliveries.local_copy import LocalCopy
 from peer.files.deliveries.ownership import Ownership, files
 from peer.files.deliveries.records import was_shared
 from peer.files.deliveries.survey import Survey
+from peer.files.destination import Occupied, is_no_content, is_vacant
+from peer.files.source.hash_cache import modification_time_in, size_in
 from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.output.last_resort import always_heard
 from tracker_raft.support.output.units import first_few

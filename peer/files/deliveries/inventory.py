@@ -3,8 +3,8 @@
 Rules
 -----
 * It knows a file from hashing it, or from having delivered it. That holds while the file's stamps
-  stay the same, if they are reliable (:mod:`peer.files.deliveries.stamps`). Other knowledge is only a guess,
-  with which a fetch may plan.
+  stay the same, if they are reliable (:mod:`peer.files.deliveries.stamps`). Other knowledge is only
+  a guess, with which a fetch may plan.
 * A link or a rename changes only the change time. After making one, a fetch takes the new stamps.
 * Before an update replaces or deletes a file, it asks :meth:`Inventory.hashed`. That answers only
   for files that this fetch has read.
@@ -32,6 +32,11 @@ from typing import Any, Final
 
 from peer.content.manifest import FileEntry, Kind, Manifest, decode, parents_of
 from peer.content.pieces import HASH_BYTES
+from peer.files.deliveries.stamps import are_reliable, file_clock_ns, mount_of, show_writes
+from peer.files.deliveries.survey import Survey
+from peer.files.deliveries.syncing import sync_all
+from peer.files.holes import next_data, zero_hash
+from peer.files.partials.resume import Found, PossiblePiece, hash_candidates
 from peer.files.source import hash_cache
 from peer.files.source.hash_cache import (
     STAMPS_BYTES,
@@ -40,12 +45,7 @@ from peer.files.source.hash_cache import (
     size_in,
     stamps_of,
 )
-from peer.files.holes import next_data, zero_hash
-from peer.files.partials.resume import Found, PossiblePiece, hash_candidates
 from peer.files.source.scan import HashProgress, Scanned, SourceFile, scan
-from peer.files.deliveries.stamps import are_reliable, file_clock_ns, mount_of, show_writes
-from peer.files.deliveries.survey import Survey
-from peer.files.deliveries.syncing import sync_all
 from tracker_raft.errors import P2PError
 
 _UNKNOWN: Final = bytes(STAMPS_BYTES)
@@ -207,7 +207,8 @@ class Inventory:
     # -- learning ---------------------------------------------------------------------------------
 
     def scan(self, piece_bytes: int | None, progress: HashProgress) -> Scanned:
-        """Scan the destination as :func:`~peer.files.source.scan.scan` does, but read no known file."""
+        """Scan the destination as :func:`~peer.files.source.scan.scan` does, but read no known
+        file."""
         from_ns, spared = file_clock_ns(), set[str]()
 
         def known(path: str, stamps: bytes, piece_bytes: int) -> bytes | None:

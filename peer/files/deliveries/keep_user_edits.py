@@ -2,12 +2,13 @@
 
 Rules
 -----
-* A file is replaced or removed only if it is known (:mod:`peer.files.deliveries.ownership`). In a store, and
-  with ``delete``, every file is. Everything else is the user's.
+* A file is replaced or removed only if it is known (:mod:`peer.files.deliveries.ownership`). In a
+  store, and with ``delete``, every file is. Everything else is the user's.
 * An entry of the user's stays where it is. If the version needs its path, it is renamed to
   ``NAME.kept``.
-* Each step of the plan is one rename (:mod:`peer.files.deliveries.swapping`). Where that is impossible, and
-  for a live version, the entries move one by one (:mod:`peer.files.deliveries.merging`).
+* Each step of the plan is one rename (:mod:`peer.files.deliveries.swapping`). Where that is
+  impossible, and for a live version, the entries move one by one
+  (:mod:`peer.files.deliveries.merging`).
 """
 
 from __future__ import annotations
@@ -17,18 +18,18 @@ from itertools import filterfalse
 from pathlib import Path
 
 from peer.content.manifest import Manifest
-from peer.files.destination import exists, is_directory
 from peer.files.deliveries.displacing import Displacer
 from peer.files.deliveries.inventory import Inventory
 from peer.files.deliveries.known_files import KnownFiles
-from peer.files.live_fetch import Live
 from peer.files.deliveries.merging import Merger
 from peer.files.deliveries.moving_along import MovingAlong
-from peer.files.open_files import sync_name, sync_path
 from peer.files.deliveries.ownership import Ownership
-from peer.files.removal import writable
 from peer.files.deliveries.rename_plan import Plan
 from peer.files.deliveries.swapping import Spare, has_spare, swap
+from peer.files.destination import exists, is_directory
+from peer.files.live_fetch import LiveFetch
+from peer.files.open_files import sync_name, sync_path
+from peer.files.removal import writable
 
 
 def clear_killed_switch(owned: Ownership) -> None:
@@ -69,7 +70,7 @@ class Switch:
         owned: Ownership | None,
         inventory: Inventory | None = None,
         *,
-        live: Live | None = None,
+        live: LiveFetch | None = None,
         by_file: bool = False,
     ) -> None:
         self._top, self._new, self._inventory, self._live = destination, new, inventory, live

@@ -1,6 +1,6 @@
-"""Says which entries of a live version a follower has brought up to date. Pure.
+"""Says which entries of a live version a subscriber has brought up to date. Pure.
 
-A follower keeps its user's edit until the owner changes the same file. So it must know the entry
+A subscriber keeps its user's edit until the owner changes the same file. So it must know the entry
 with which it last dealt at each path. That is the entry of the last version that it has delivered,
 except for the files that nobody served.
 """
@@ -12,7 +12,7 @@ from typing import NamedTuple, Self
 import msgpack
 
 
-class Settled(NamedTuple):
+class LastDelivery(NamedTuple):
     """The last finished delivery. The default says that there was none."""
 
     content: bytes = b""

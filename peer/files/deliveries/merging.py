@@ -2,8 +2,9 @@
 
 Rules
 -----
-* Each file is replaced in its own step (:mod:`peer.files.deliveries.displacing`), and the files that the
-  version lacks go last. :mod:`peer.files.deliveries.keep_user_edits` says which files may be destroyed.
+* Each file is replaced in its own step (:mod:`peer.files.deliveries.displacing`), and the files
+  that the version lacks go last. :mod:`peer.files.deliveries.keep_user_edits` says which files may
+  be destroyed.
 * An entry of the version that the source lacks is one that stays.
 * In a live version, a subscriber leaves an edited file until the owner changes it too. An entry
   that cannot be moved or removed holds up no other.
@@ -23,16 +24,16 @@ from typing import Final
 from peer.content.manifest import Kind, Manifest, parents_of, path_in
 from peer.content.paths import is_listed, is_within, paths_of
 from peer.files import failpoints
-from peer.files.descending import Descent, descend
-from peer.files.destination import exists, is_directory, is_no_content, is_partial, part_path
 from peer.files.deliveries.displacing import Displacer, displaced_name
-from peer.files.final_name import Appeared, check_arrived, forget_directory, give_name
 from peer.files.deliveries.inventory import Inventory
 from peer.files.deliveries.known_files import AllFiles
-from peer.files.live_fetch import Live
-from peer.files.names import folded
 from peer.files.deliveries.ownership import Ownership
 from peer.files.deliveries.refusals import OF_ONE_ENTRY
+from peer.files.descending import Descent, descend
+from peer.files.destination import exists, is_directory, is_no_content, is_partial, part_path
+from peer.files.final_name import Appeared, check_arrived, forget_directory, give_name
+from peer.files.live_fetch import LiveFetch
+from peer.files.names import folded
 from peer.files.removal import make_writable, remove, writable
 from peer.files.volume import exchanges_names
 
@@ -42,7 +43,8 @@ ATTEMPTS: Final = 20
 
 class Merger:
     """Merges the version ``new`` into ``destination``. Paths are relative to the destination, which
-    is ``""``. The arguments and errors are those of :class:`~peer.files.deliveries.keep_user_edits.Switch`."""
+    is ``""``. The arguments and errors are those of
+    :class:`~peer.files.deliveries.keep_user_edits.Switch`."""
 
     def __init__(
         self,
@@ -51,7 +53,7 @@ class Merger:
         owned: Ownership | None,
         inventory: Inventory | None = None,
         *,
-        live: Live | None = None,
+        live: LiveFetch | None = None,
         by_file: bool = False,
     ) -> None:
         self._top, self._new, self._owned = destination, new, owned

@@ -2,8 +2,9 @@
 
 Rules
 -----
-* A file is the fetch's own if the record has its bytes at its path (:mod:`peer.files.deliveries.delivered_versions`).
-  Any other is the user's. With ``deletes``, every file counts as the fetch's own.
+* A file is the fetch's own if the record has its bytes at its path
+  (:mod:`peer.files.deliveries.delivered_versions`). Any other is the user's. With ``deletes``,
+  every file counts as the fetch's own.
 * A file of the user's that equals the version stays the user's, because no fetch has written it.
 * :mod:`peer.files.deliveries.folder_rule` decides before an update which record counts.
 """
@@ -18,8 +19,8 @@ from typing import TYPE_CHECKING
 
 from peer.content.manifest import FileEntry, Manifest
 from peer.content.paths import entry_at, is_within, part_of
-from peer.files.deliveries.records import was_shared
 from peer.files.deliveries.delivered_versions import WrittenVersions
+from peer.files.deliveries.records import was_shared
 from peer.progress import Fetched
 from tracker_raft.support.output.last_resort import always_heard
 from tracker_raft.support.output.units import first_few
@@ -65,7 +66,9 @@ class Ownership:
         """Return the files that may be destroyed. A file of the user's is among them only if the
         ``new`` version puts the same bytes in its place."""
         with LATE_IMPORT:
-            from peer.files.deliveries.known_files import KnownFiles  # a first copy destroys nothing
+            from peer.files.deliveries.known_files import (
+                KnownFiles,  # a first copy destroys nothing
+            )
         manifests, notes = [*self.written.manifests.values()], self.written.notes
 
         def keeps_bytes(path: str) -> bool:

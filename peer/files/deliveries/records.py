@@ -1,7 +1,8 @@
 """Finds the places in the user's state for what is recorded about a path, and keeps them few.
 
-A fetch records what it has written to its destination (:mod:`peer.files.deliveries.delivered_versions`). A share or a
-push marks its path, because the files there may be the only ones of a version.
+A fetch records what it has written to its destination
+(:mod:`peer.files.deliveries.delivered_versions`). A share or a push marks its path, because the
+files there may be the only ones of a version.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ MISSING_MAX: Final = 1_000
 MISSING_MARKS_MAX: Final = 10_000
 SWEEP_S: Final = 3_600
 """The least time between two searches for the records of missing paths."""
-IN_USE: Final = "follower"
+IN_USE: Final = "subscriber"
 """The file of a record that a running subscriber locks."""
 
 _log = logging.getLogger(__name__)

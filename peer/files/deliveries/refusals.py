@@ -15,14 +15,14 @@ from pathlib import Path
 from typing import Final
 
 from peer.content.manifest import Manifest, name_in
+from peer.files.deliveries.delivered_versions import WrittenVersions
 from peer.files.deliveries.differences import parent_of
+from peer.files.deliveries.stamps import RELIABLE
+from peer.files.deliveries.survey import Survey
 from peer.files.mounts import kind_at
 from peer.files.names import misfits
 from peer.files.partials.partial import Partial
-from peer.files.deliveries.stamps import RELIABLE
-from peer.files.deliveries.survey import Survey
 from peer.files.volume import NO_ROOM, refusal_of_files, refusal_of_symlinks, refused_names
-from peer.files.deliveries.delivered_versions import WrittenVersions
 
 TAKE_ALL_NAMES: Final = (*RELIABLE, b"tmpfs")
 """The file systems that are not asked about each new name."""

@@ -3,14 +3,14 @@
 Rules
 -----
 * Each *whole* changes at one moment. The destination is one, unless it is a mount point or has
-  entries that ``--include`` does not select (:mod:`peer.files.deliveries.wholes`). Then each of its top
-  entries, or of the selected ones, is a whole.
-* A whole gets the smallest step that holds its differences (:mod:`peer.files.deliveries.differences`). It is
-  replaced itself if the volume cannot make that step cleanly. A subscriber merges instead, because
-  programs are reading its destination.
+  entries that ``--include`` does not select (:mod:`peer.files.deliveries.wholes`). Then each of its
+  top entries, or of the selected ones, is a whole.
+* A whole gets the smallest step that holds its differences
+  (:mod:`peer.files.deliveries.differences`). It is replaced itself if the volume cannot make that
+  step cleanly. A subscriber merges instead, because programs are reading its destination.
 * The user's entries in a replaced directory move along (:mod:`peer.files.deliveries.moving_along`).
-* Where no such step is possible, each difference is merged (:mod:`peer.files.deliveries.merging`). So is every
-  live version, and every version on a volume that moves no directory.
+* Where no such step is possible, each difference is merged (:mod:`peer.files.deliveries.merging`).
+  So is every live version, and every version on a volume that moves no directory.
 """
 
 from __future__ import annotations
@@ -21,14 +21,14 @@ from collections.abc import Container, Iterable
 from functools import cached_property, partial
 from typing import NamedTuple
 
-from peer.files.destination import is_filled, is_no_content, works_in
 from peer.files.deliveries.differences import Differences, parent_of
 from peer.files.deliveries.displacing import is_displaced
+from peer.files.deliveries.ownership import Ownership
+from peer.files.deliveries.survey import Survey
+from peer.files.destination import is_filled, is_no_content, works_in
 from peer.files.mounts import mount_below
 from peer.files.names import folded
-from peer.files.deliveries.ownership import Ownership
 from peer.files.partials.partial import Partial
-from peer.files.deliveries.survey import Survey
 from peer.files.volume import exchanges_names, hides_open_files
 
 
@@ -59,7 +59,7 @@ class Plan(NamedTuple):
     scope: set[str] | None = None
 
 
-class Planner:
+class RenamePlanner:
     """Plans the steps from the partial ``held`` to its destination. The version has the entries
     ``wanted``, of which ``directories`` are some. ``owned`` is None if every file may go."""
 

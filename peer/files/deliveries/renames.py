@@ -9,9 +9,9 @@ from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 
 from peer.content.manifest import FileEntry
-from peer.files.source.hash_cache import size_in
 from peer.files.deliveries.inventory import Inventory, OnPiece
 from peer.files.deliveries.survey import Survey
+from peer.files.source.hash_cache import size_in
 from tracker_raft.support.system.rights import rights_at
 
 

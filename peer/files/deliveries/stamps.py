@@ -1,8 +1,8 @@
 """Tells when a file's stamps prove that nothing has written to it.
 
 The *stamps* are its size, modification time, change time, inode and device
-(:func:`peer.files.source.hash_cache.stamps_of`). Each write sets both times, and no program can set the
-change time back. But the kernel's clock moves in ticks, so a second write within one tick may
+(:func:`peer.files.source.hash_cache.stamps_of`). Each write sets both times, and no program can set
+the change time back. But the kernel's clock moves in ticks, so a second write within one tick may
 leave the same times. Stamps therefore count only once that clock has passed their change time.
 
 A power cut or an unplugged disk may keep a file's stamps and lose its bytes. So the stamps of a
@@ -16,8 +16,8 @@ from pathlib import Path
 from time import clock_gettime_ns
 from typing import Final
 
-from peer.files.source.hash_cache import COARSE_NS, change_time_in
 from peer.files.mounts import kind_at, mount_below
+from peer.files.source.hash_cache import COARSE_NS, change_time_in
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system import syscalls
 from tracker_raft.support.system.this_machine import boot_id

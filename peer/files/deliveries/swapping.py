@@ -23,13 +23,13 @@ from pathlib import Path
 
 from peer.content.manifest import path_in
 from peer.files import failpoints
+from peer.files.deliveries.displacing import Displacer
+from peer.files.deliveries.known_files import KnownFiles
+from peer.files.deliveries.moving_along import MovingAlong
 from peer.files.descending import Descent, descend, make_directories
 from peer.files.destination import exists, is_directory, is_no_content, is_partial, spare_of
-from peer.files.deliveries.displacing import Displacer
 from peer.files.final_name import NO_SUCH_RENAME, Appeared, move_to_new
-from peer.files.deliveries.known_files import KnownFiles
 from peer.files.partials.leftovers import leave_replaced, owner_of
-from peer.files.deliveries.moving_along import MovingAlong
 from peer.files.partials.partial import is_held
 from peer.files.removal import make_writable, remove, writable
 from peer.files.volume import volume_at

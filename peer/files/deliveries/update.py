@@ -9,8 +9,8 @@ Rules
 * The destination is compared twice. The first time decides what goes into the partial. Only the
   second one, just before the move, decides what stays. If more differs by then, the fetch repeats.
 * What changes at one moment without this module still does, in the smallest step that can do it
-  (:mod:`peer.files.deliveries.rename_plan`). If that step replaces a directory, the files that stay in it get
-  hard links in the partial. Where that is impossible they are copied.
+  (:mod:`peer.files.deliveries.rename_plan`). If that step replaces a directory, the files that stay
+  in it get hard links in the partial. Where that is impossible they are copied.
 * In a live version, each difference has its own step. The files that were given up, and those that
   a subscriber's user has edited, are no differences (:mod:`peer.files.live_fetch`).
 * A copy of an unchanged file keeps its modification time. A changed file gets that of its arrival.
@@ -37,21 +37,26 @@ from peer.content.pieces import HASH_BYTES
 from peer.content.ranges import Ranges
 from peer.files.deliveries.arrivals import set_time
 from peer.files.deliveries.comparison import Comparer
-from peer.files.descending import make_directories
-from peer.files.destination import is_no_content
 from peer.files.deliveries.differences import at_or_below, parent_of
 from peer.files.deliveries.displacing import is_displaced
-from peer.files.source.hash_cache import modification_time_in, same_but_change_time, size_in, stamps_of
 from peer.files.deliveries.inventory import Inventory, OnPiece
-from peer.files.partials.leftovers import READ_FACTOR, drop_links
-from peer.files.live_fetch import Live
 from peer.files.deliveries.moving_along import MovingAlong
 from peer.files.deliveries.ownership import Ownership
-from peer.files.partials.partial import Partial, PartialChanged
+from peer.files.deliveries.rename_plan import Comparison, Plan, RenamePlanner
 from peer.files.deliveries.renames import renamed_files
-from peer.files.partials.resume import Found, PossiblePiece
 from peer.files.deliveries.stamps import file_clock_after
-from peer.files.deliveries.rename_plan import Comparison, Plan, Planner
+from peer.files.descending import make_directories
+from peer.files.destination import is_no_content
+from peer.files.live_fetch import LiveFetch
+from peer.files.partials.leftovers import READ_FACTOR, drop_links
+from peer.files.partials.partial import Partial, PartialChanged
+from peer.files.partials.resume import Found, PossiblePiece
+from peer.files.source.hash_cache import (
+    modification_time_in,
+    same_but_change_time,
+    size_in,
+    stamps_of,
+)
 from peer.files.volume import NO_ROOM, takes_links
 
 UPSETS_MAX: Final = 2
@@ -79,7 +84,7 @@ class Update:
         owned: Ownership | None,
         by_file: bool,
         links: bool = False,
-        live: Live | None = None,
+        live: LiveFetch | None = None,
     ) -> None:
         self._inventory, self._partial, self._manifest = inventory, partial, manifest
         self._links, self._live = links, live
@@ -88,7 +93,7 @@ class Update:
         )
         self._selected, self._files = compared.selected, compared.files
         self._directories, self._wanted = compared.directories, compared.wanted
-        self._planner = Planner(
+        self._planner = RenamePlanner(
             partial,
             self._wanted,
             self._directories,

@@ -18,10 +18,10 @@ from pathlib import Path
 
 from peer.content.file_filter import split_patterns, unmeant_twins
 from peer.content.paths import is_within
-from peer.files.destination import is_no_content
 from peer.files.deliveries.differences import parent_of
-from peer.files.source.selection import Selection
 from peer.files.deliveries.survey import Survey
+from peer.files.destination import is_no_content
+from peer.files.source.selection import Selection
 from tracker_raft.errors import LocalError
 
 

@@ -27,7 +27,7 @@ from peer.files.partials.leftovers import Left, written_stamp
 from peer.files.partials.partial import OnKept, Partial
 
 
-class Carried:
+class InheritedPieces:
     """What ``left`` knows about the locked partial of ``manifest``, which takes ``files``. Create
     it before :meth:`Partial.prepare`, which removes the files that do not fit."""
 

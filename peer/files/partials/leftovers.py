@@ -35,9 +35,9 @@ from peer.files.destination import (
     space_of,
 )
 from peer.files.final_name import move_to_new
+from peer.files.partials.outside_writes import OutsideWrites
 from peer.files.partials.partial import Partial, allocated_bytes, if_abandoned, is_held, remove_left
 from peer.files.removal import files_below, make_writable, remove
-from peer.files.partials.outside_writes import Touches
 from peer.files.volume import NO_ROOM, PROBE, Volume, lacks_inodes, volume_at
 from peer.progress import Spent
 from tracker_raft.errors import LocalError
@@ -49,7 +49,7 @@ from tracker_raft.support.system.own_files import make_directories, open_own
 from tracker_raft.support.system.user_dirs import user_state
 
 if TYPE_CHECKING:
-    from peer.files.partials.inherited_pieces import Carried
+    from peer.files.partials.inherited_pieces import InheritedPieces
 
 KEY_FILE: Final = "partials.key"
 """The file in the user's state with the secret from which the names of partials are derived."""
@@ -198,7 +198,7 @@ class Left(NamedTuple):
 
     manifest: Manifest
     have: Ranges
-    touches: Touches
+    touches: OutsideWrites
     written: tuple[int, ...] | None = None
     """The :func:`written_stamp` of a single file that was untouched when it was passed on."""
 
@@ -230,7 +230,9 @@ class Relay:
                     return self.unknown
         return None
 
-    def keep(self, part: Path, manifest: Manifest, have: Ranges, touches: Touches | None) -> None:
+    def keep(
+        self, part: Path, manifest: Manifest, have: Ranges, touches: OutsideWrites | None
+    ) -> None:
         """Take over from a download that has ended. Without ``touches``, its pieces are hashed."""
         self.part, self.manifest, self.unknown = part, manifest, None
         self._left = None if touches is None else Left(manifest, have, touches)
@@ -255,7 +257,9 @@ class Relay:
                     self._left = left._replace(written=written_stamp(after))
         return True
 
-    def carried(self, partial: Partial, manifest: Manifest, files: Sequence[int]) -> Carried | None:
+    def carried(
+        self, partial: Partial, manifest: Manifest, files: Sequence[int]
+    ) -> InheritedPieces | None:
         """Return what is known about the moved partial, which the next download has locked."""
         left, self._left = self._left, None
         if left is None or left.manifest.piece_bytes != manifest.piece_bytes:
@@ -263,8 +267,10 @@ class Relay:
         if left.manifest.kind is not manifest.kind:
             return None
         with LATE_IMPORT:
-            from peer.files.partials.inherited_pieces import Carried  # most fetches have one version
-        return Carried(left, partial, manifest, files)
+            from peer.files.partials.inherited_pieces import (
+                InheritedPieces,  # most fetches have one version
+            )
+        return InheritedPieces(left, partial, manifest, files)
 
     def end(self, *, keeps_partial: bool = False) -> None:
         """Remove what was not passed on, because a version has arrived. A live one that lacks files

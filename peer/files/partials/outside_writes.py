@@ -27,7 +27,7 @@ time than it takes the kernel to end a watch."""
 _COARSE_NS = 10**7
 
 
-class Touches:
+class OutsideWrites:
     """Detects which files of a download another program may have written to. Files are named by
     their numbers in the manifest. Any thread may use it."""
 

@@ -49,6 +49,7 @@ from peer.files.destination import (
     without_delivery,
 )
 from peer.files.holes import ZeroPieces, write_sparse
+from peer.files.open_files import OpenFiles, fill, write_all
 from peer.files.partials.leftovers import (
     Relay,
     for_this_user,
@@ -57,7 +58,7 @@ from peer.files.partials.leftovers import (
     remove_leftovers,
     room_taken,
 )
-from peer.files.open_files import OpenFiles, fill, write_all
+from peer.files.partials.outside_writes import OutsideWrites, has_coarse_time
 from peer.files.partials.partial import Partial, PartialChanged, allocated_bytes
 from peer.files.partials.read_gate import ReadGate
 from peer.files.partials.resume import (
@@ -71,10 +72,9 @@ from peer.files.partials.resume import (
     pieces_below,
     pieces_in_partial,
 )
+from peer.files.partials.verification import count_damaged
 from peer.files.source.scanned import Scanned, SourceFile
 from peer.files.source.shared_files import Movable
-from peer.files.partials.outside_writes import Touches, has_coarse_time
-from peer.files.partials.verification import count_damaged
 from peer.files.volume import NO_ROOM, refused_names, volume_at
 from tracker_raft.errors import BadRequest, Damaged, LocalError, NotFound
 from tracker_raft.protocol.failure_phrases import NO_SPACE
@@ -84,10 +84,10 @@ from tracker_raft.support.system.stopping import finishing
 from tracker_raft.support.system.syscalls import release, reserve
 
 if TYPE_CHECKING:
-    from peer.files.partials.inherited_pieces import Carried
     from peer.files.deliveries.inventory import Inventory
-    from peer.files.live_fetch import Live
     from peer.files.deliveries.ownership import Ownership
+    from peer.files.live_fetch import LiveFetch
+    from peer.files.partials.inherited_pieces import InheritedPieces
 
 FEW_FILES = 1000
 """The most files whose status :meth:`PieceFiles.scanned` checks right at the end of a fetch."""
@@ -122,7 +122,7 @@ class PieceFiles(Movable):
         owned: Ownership | None = None,
         relay: Relay | None = None,
         inventory: Inventory | None = None,
-        live: Live | None = None,
+        live: LiveFetch | None = None,
     ) -> None:
         """Create the partial, which holds the pieces until the end, or resume that of an earlier
         fetch.
@@ -194,7 +194,7 @@ class PieceFiles(Movable):
         self._staying = self.selected.pieces.minus(self.arriving.pieces)
         """The pieces of the files that stay at the destination."""
         self._have = self._staying.copy()
-        self._touches = Touches(len(manifest.files), self.arriving.size)
+        self._touches = OutsideWrites(len(manifest.files), self.arriving.size)
         self.zeros = ZeroPieces(manifest, self.arriving.files)
         if not volume.writes_in_place:
             with LATE_IMPORT:
@@ -526,7 +526,7 @@ class PieceFiles(Movable):
         runs = ((file, pieces_of(file)) for file in self.arriving.files)
         return [file for file, run in runs if run.count and have.gaps(run.first, run.end)]
 
-    def _leave_out(self, live: Live, lacking: list[int], ends: ExitStack) -> None:
+    def _leave_out(self, live: LiveFetch, lacking: list[int], ends: ExitStack) -> None:
         """Narrow the delivery to the complete files. The pieces of the others stay for the next
         fetch, once ``ends`` is closed."""
         with LATE_IMPORT:
@@ -698,7 +698,7 @@ class PieceFiles(Movable):
     def _take_up(
         self,
         found: bool,
-        carried: Carried | None,
+        carried: InheritedPieces | None,
         local: LocalPieces | None,
         stopped: Callable[[], bool],
     ) -> None:

@@ -2,7 +2,8 @@
 
 Each piece was verified when it arrived. But a fetch can take hours, and meanwhile a cleaner of
 temporary files, another program of this user or the disk may change what was written. So the files
-in doubt (:mod:`peer.files.partials.outside_writes`) are read again, or all on request. Holes are not read.
+in doubt (:mod:`peer.files.partials.outside_writes`) are read again, or all on request. Holes are
+not read.
 """
 
 from __future__ import annotations

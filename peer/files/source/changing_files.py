@@ -24,9 +24,9 @@ from typing import NamedTuple
 
 from peer.content.pieces import HASH_BYTES, Span
 from peer.content.ranges import Ranges
+from peer.files.open_files import OpenFiles, fill
 from peer.files.source.exclusions import Exclusions
 from peer.files.source.hash_cache import stamps_of
-from peer.files.open_files import OpenFiles, fill
 from peer.files.source.scan import Scanned, SourceFile
 from peer.files.source.shared_files import LosingFiles
 from tracker_raft.errors import Busy, Damaged, LocalError, P2PError, Unavailable

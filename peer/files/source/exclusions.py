@@ -65,7 +65,9 @@ class Exclusions:
     def _rules(self, directory: str, stamps: bytes) -> IgnoreFile:
         if (rules := self._parsed.get((directory, stamps))) is None:
             with LATE_IMPORT:
-                from peer.files.source.ignore_file import IgnoreFile  # few directories need its library
+                from peer.files.source.ignore_file import (
+                    IgnoreFile,  # few directories need its library
+                )
             rules = IgnoreFile(f"{self._top}/{directory}/{IGNORE_FILE}", directory)
             with self._lock:
                 put_newest(self._parsed, (directory, stamps), rules, PARSED_MAX)

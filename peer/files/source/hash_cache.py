@@ -23,7 +23,8 @@ verify each piece, so wrong bytes are refused. ``share --rehash`` corrects the c
 Layout: a line with the version, the SHA-256 of the rest, and one msgpack map: ``top``, and
 ``files``: from the path inside the tree to stamps and joined hashes. The piece size follows from
 the number of hashes, except for a single piece, whose hash does not depend on it. The
-destinations of fetches have files here too, with another map (:mod:`peer.files.deliveries.inventory`).
+destinations of fetches have files here too, with another map
+(:mod:`peer.files.deliveries.inventory`).
 """
 
 from __future__ import annotations

@@ -26,13 +26,12 @@ from typing import TYPE_CHECKING, NamedTuple, Protocol
 from msgspec import Struct, field
 
 from peer.content.manifest import LIMITS, Kind, Symlink, check_path, check_target
-from peer.files.source import mistakes
-from peer.files.source import protected
 from peer.files.destination import is_left_by_fetch
-from peer.files.source.hash_cache import stamps_of
 from peer.files.missing import NoSuchPath
-from peer.files.source.mistakes import IGNORE_FILE, FromOutside, MistypedExclusion
 from peer.files.mounts import type_name
+from peer.files.source import mistakes, protected
+from peer.files.source.hash_cache import stamps_of
+from peer.files.source.mistakes import IGNORE_FILE, FromOutside, MistypedExclusion
 from peer.files.source.protected import Protected
 from peer.files.source.scanned import SourceFile as SourceFile
 from peer.files.source.selection import Selection

@@ -8,8 +8,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from peer.content.manifest import Kind
-from peer.files.source import mistakes
-from peer.files.source import protected
+from peer.files.source import mistakes, protected
 from peer.files.source.listing import Listing, walk
 from peer.files.source.mistakes import IGNORE_FILE, MistypedExclusion
 from peer.files.source.selection import Selection
@@ -26,7 +25,8 @@ def list_path(
     selection: Selection | None,
     errors: dict[str, P2PError] | None = None,
 ) -> Listing:
-    """List ``path`` as :func:`~peer.files.source.listing.walk` does, and pass it to :func:`reviewed`."""
+    """List ``path`` as :func:`~peer.files.source.listing.walk` does, and pass it to
+    :func:`reviewed`."""
     return reviewed(walk(path, follow_links, selection, errors), errors)
 
 

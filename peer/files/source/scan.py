@@ -26,9 +26,9 @@ from peer.content.manifest import (
     Manifest,
     piece_bytes_for,
 )
+from peer.files.holes import is_hole, zero_hash
 from peer.files.source import hash_cache
 from peer.files.source.hash_cache import CONTENT_BYTES_MIN, HashCache
-from peer.files.holes import is_hole, zero_hash
 from peer.files.source.listing import Listing, absolute
 from peer.files.source.offered import list_path
 from peer.files.source.scanned import HashProgress as HashProgress

@@ -28,7 +28,8 @@ class SourceFile:
     it."""
     stamps: bytes | None = None
     """The file's size, times, inode and device when it was hashed
-    (:func:`peer.files.source.hash_cache.stamps_of`). If it is None, the first :meth:`check` sets it."""
+    (:func:`peer.files.source.hash_cache.stamps_of`). If it is None, the first :meth:`check` sets
+    it."""
     linked: bool = False
     """Whether the file was reached through a symbolic link when it was shared."""
     was_open: bool = field(default=False, compare=False)

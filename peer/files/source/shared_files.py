@@ -14,8 +14,8 @@ from typing import Protocol
 from peer.content.manifest import Manifest, content_id
 from peer.content.pieces import Span
 from peer.content.ranges import Ranges
-from peer.files.source.hash_cache import stamps_of
 from peer.files.open_files import OpenFiles, fill
+from peer.files.source.hash_cache import stamps_of
 from peer.files.source.scanned import Scanned, SourceFile
 from tracker_raft.errors import Busy, Damaged, LocalError, P2PError
 from tracker_raft.support.system.descriptors import SHORT

@@ -25,8 +25,8 @@ The loop:
 * :mod:`core` builds the parts and starts their loops. :mod:`interfaces` says what they need from
   outside, and :mod:`wakeups` lets them wake each other.
 * :mod:`assignments` waits for the trackers' assignments, and verifies their signatures.
-* :mod:`courses` turns the version that a slow host finishes (:mod:`peer.following.version_choice`) into
-  duties.
+* :mod:`courses` turns the version that a slow host finishes (:mod:`peer.following.version_choice`)
+  into duties.
 * :mod:`plan` chooses the next task for each duty, and :mod:`protection` what counts as placed. Both
   are pure.
 * :mod:`reconciler` observes the host, and carries out the plan.

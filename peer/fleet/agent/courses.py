@@ -1,7 +1,7 @@
 """Puts the versions that a lagging host finishes in the place of those that the trackers assign.
 
-:mod:`peer.following.version_choice` decides. The rest of the agent sees only the resulting duties, so it
-fetches, protects, asks for and reports a superseded version like any other.
+:mod:`peer.following.version_choice` decides. The rest of the agent sees only the resulting duties,
+so it fetches, protects, asks for and reports a superseded version like any other.
 
 While such a version is stored and waits for its turn, the host fetches the newest one too. If that
 arrives in time, the host switches to it instead. If that fetch fails, nothing is reported.

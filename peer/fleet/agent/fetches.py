@@ -30,8 +30,8 @@ from tracker_raft.errors import NotFound, P2PError
 from tracker_raft.fleet.client.staying import ASK_S, in_the_way, listed, way_to_make_room
 from tracker_raft.fleet.protocol.copies import ReadInherited
 from tracker_raft.fleet.protocol.inherited import inherited_runs
-from tracker_raft.protocol.fields import ContentId
 from tracker_raft.protocol.deletion_rules import Reason
+from tracker_raft.protocol.fields import ContentId
 from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.output.units import size
 

@@ -108,7 +108,8 @@ class Name(NamedTuple):
     is_saved: bool = True
     running: Running = Running()
     is_lagging: bool = False
-    """The host wants its version even if another supersedes it (:mod:`peer.following.version_choice`)."""
+    """The host wants its version even if another supersedes it
+    (:mod:`peer.following.version_choice`)."""
     is_behind: bool = False
     """Another version has superseded the wanted one."""
     workers: Sight = Sight()

@@ -13,8 +13,8 @@ from pathlib import Path
 from peer.content.manifest import Manifest
 from peer.fetching.fetcher import Fetcher
 from peer.fetching.newer_copies import Setback
-from peer.files.partials.leftovers import Relay
 from peer.files.deliveries.local_copy import OTHERS_POLL_S
+from peer.files.partials.leftovers import Relay
 from peer.files.source.scan import Scanned
 from peer.fleet.agent.drafts import UnfinishedReads
 from peer.fleet.agent.fetches import ContentFetch

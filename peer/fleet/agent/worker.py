@@ -1,5 +1,6 @@
-"""Describes a *worker*: one follower with a ``load`` function (:mod:`peer.fleet.following.orders`).
-It has one order at a time, the version that it should have. Pure."""
+"""Describes a *worker*: one subscriber with a ``load`` function
+(:mod:`peer.fleet.following.orders`). It has one order at a time, the version that it should have.
+Pure."""
 
 from __future__ import annotations
 
@@ -22,11 +23,11 @@ class Worker:
     wake: Callable[[], object]
     """Reports that the worker has a new order."""
     parent: str = ""
-    """The process from which it has inherited its follower, if any."""
+    """The process from which it has inherited its subscriber, if any."""
     is_bare: bool = False
     """Whether it has connected without a version."""
     program: str = ""
-    """It is empty for a follower of release 0.7.0."""
+    """It is empty for a subscriber of release 0.7.0."""
     is_awaited: bool = True
     is_left_over: bool = False
     """Whether its parent has closed, so that its program has ended on purpose."""

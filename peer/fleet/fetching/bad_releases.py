@@ -1,4 +1,4 @@
-"""Tells fetches and followers of a version whose release halted or was undone."""
+"""Tells fetches and subscribers of a version whose release halted or was undone."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """Lets a server follow a name: ``follow(load=...)``, on top of :mod:`peer.following`.
 
-A follower with a ``load`` function gives each version a path of its own, and keeps the last one
+A subscriber with a ``load`` function gives each version a path of its own, and keeps the last one
 that loaded.
 
 Modules, in reading order
@@ -9,10 +9,10 @@ Modules, in reading order
 * :mod:`plan` decides what a program loads, and is pure. :mod:`loading` carries that out, and
   :mod:`load_call` calls its ``load``.
 * The plan has three sources of versions: :mod:`orders` of the host's agent, :mod:`proofs` of a
-  rollout in which the follower takes no turns, and the trackers.
+  rollout in which the subscriber takes no turns, and the trackers.
 * :mod:`shelf` keeps the files that a program loads, and :mod:`loaded_copy` copies them to its
   destination. :mod:`programs` tells the programs of one user apart.
-* :mod:`family` lets a follower go on in forked children, and :mod:`fork_hooks` runs at each fork.
+* :mod:`family` lets a subscriber go on in forked children, and :mod:`fork_hooks` runs at each fork.
   :mod:`forkers` recognises a server's workers.
 
 When a worker ends

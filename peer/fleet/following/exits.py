@@ -3,7 +3,7 @@
 Python shows the exit status to no exit handler, and some normal ends run no such handler at all. So
 this module wraps the three calls with which a process ends itself. They work as before.
 
-* ``sys.exit`` only shows the status. The followers close in an exit handler.
+* ``sys.exit`` only shows the status. The subscribers close in an exit handler.
 * ``os._exit`` ends the forked workers of pools, and most other forked children.
 * ``signal.raise_signal`` ends uvicorn: after a graceful shutdown, it restores the default action of
   SIGTERM and raises that signal again.
@@ -66,7 +66,7 @@ def leave_all() -> None:
 
 @cache
 def watch_status() -> None:
-    """Wrap ``sys.exit``. A follower in a ``with`` block sees the status without that."""
+    """Wrap ``sys.exit``. A subscriber in a ``with`` block sees the status without that."""
     plain_exit = sys.exit
 
     def exit(status: str | int | None = None, /) -> NoReturn:
@@ -79,7 +79,7 @@ def watch_status() -> None:
 
 @cache
 def watch_sudden_ends(close: Callable[[], None]) -> None:
-    """Wrap the other two calls. ``close`` closes the followers of this process."""
+    """Wrap the other two calls. ``close`` closes the subscribers of this process."""
     plain_end, plain_raise = os._exit, signal.raise_signal
 
     def end(status: int) -> NoReturn:

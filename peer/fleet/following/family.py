@@ -1,4 +1,4 @@
-"""Lets a follower with a ``load`` function go on in the children that its process forks.
+"""Lets a subscriber with a ``load`` function go on in the children that its process forks.
 
 Rules
 -----
@@ -45,8 +45,8 @@ _IN_LOAD: Final = ContextVar("in_load", default=False)
 
 
 class Family:
-    """One follower's ties to its parent and children. The child has ``inherited`` a version, unless
-    its parent had none or was replacing it."""
+    """One subscriber's ties to its parent and children. The child has ``inherited`` a version,
+    unless its parent had none or was replacing it."""
 
     def __init__(self, inherited: Fetched | None = None, to_parent: int | None = None) -> None:
         self.inherited = self.version = inherited
@@ -78,7 +78,7 @@ class Family:
 
     @property
     def has_crashed(self) -> bool:
-        """Whether an error ends the follower's block, or its whole program."""
+        """Whether an error ends the subscriber's block, or its whole program."""
         is_exiting = not threading.main_thread().is_alive() and not hasattr(sys, "ps1")
         last = getattr(sys, "last_value", None)
         is_fatal = under_uwsgi.is_fatal(last) if under_uwsgi.is_present() else is_exiting

@@ -55,7 +55,7 @@ class Forkable(Protocol):
     _children_follow: bool
 
     def _family(self) -> Family | None:
-        """Return the follower's family, or None if it does not run in this process."""
+        """Return the subscriber's family, or None if it does not run in this process."""
 
     def _inherit(self, family: Family) -> None: ...
     def _go_on(self) -> None: ...
@@ -64,12 +64,12 @@ class Forkable(Protocol):
 
 RUNNING: Final[weakref.WeakSet[Forkable]] = weakref.WeakSet()
 _forking: dict[int, list[tuple[Forkable, Family, int | None]]] = {}
-"""The followers of each thread that is forking now, with the child's pipes."""
+"""The subscribers of each thread that is forking now, with the child's pipes."""
 _deferred: list[int] = []
 
 
 def close_all() -> None:
-    """Close the followers of a process that is about to end on purpose."""
+    """Close the subscribers of a process that is about to end on purpose."""
     for one in RUNNING.copy():
         one._close_at_exit()
 
@@ -133,7 +133,7 @@ def _in_parent() -> None:
         for _, family, _ in _forking.get(threading.get_ident(), ()):
             family.is_forking = False
         while _deferred:
-            THREADS.once("follower-signal", partial(_signal_again, _deferred.pop()))
+            THREADS.once("subscriber-signal", partial(_signal_again, _deferred.pop()))
     _close_pipes(threading.get_ident())
 
 
@@ -146,12 +146,12 @@ def _in_child() -> None:
         return
     from peer.fleet.following import forkers
 
-    for follower, family, pipe in forked:
+    for subscriber, family, pipe in forked:
         child = family.in_child(pipe)
         child.serves = forkers.is_server(caller)
         if pipe is not None:
-            follower._inherit(child)
-            forkers.when_ready(caller, follower._go_on)
+            subscriber._inherit(child)
+            forkers.when_ready(caller, subscriber._go_on)
 
 
 os.register_at_fork(before=_before, after_in_parent=_in_parent, after_in_child=_in_child)

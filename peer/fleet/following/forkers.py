@@ -10,8 +10,8 @@ from typing import Any, Final
 from peer.fleet.following import under_uwsgi
 
 PREFORK: Final = ("gunicorn",)
-"""The packages whose children are a server's workers, and close their followers unless they crash.
-Other children may be helpers, which their parent kills or which run another program."""
+"""The packages whose children are a server's workers, and close their subscribers unless they
+crash. Other children may be helpers, which their parent kills or which run another program."""
 
 
 def is_server(caller: FrameType | None) -> bool:

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 SLOW_S: Final = 60.0
 """How long a call may take before a warning is logged."""
 CLOSE_S: Final = 3.0
-"""How long a follower that closes waits for a running call."""
+"""How long a subscriber that closes waits for a running call."""
 
 
 def call_load(
@@ -46,11 +46,11 @@ def call_load(
             with interrupted_by(None):
                 if inspect.isawaitable(result := load(fetched)):
                     _await(result, loop, stop)
-        except BaseException as error:  # noqa: BLE001 the follower's thread raises it
+        except BaseException as error:  # noqa: BLE001 the subscriber's thread raises it
             errors.append(error)
         ended.set()
 
-    thread = THREADS.once("follower-load", partial(contextvars.copy_context().run, work))
+    thread = THREADS.once("subscriber-load", partial(contextvars.copy_context().run, work))
     if not Cancel(ended, stop).wait(SLOW_S):
         trouble.began(
             f"v{fetched.version} is still in load() after {SLOW_S:g} s, and later versions wait "

@@ -21,14 +21,14 @@ from peer.fetching.destinations import name_of, names_path
 from peer.fetching.fetcher import Fetcher
 from peer.fetching.followed import intact
 from peer.fetching.updating import Updating
-from peer.files.destination import behind_symlink
-from peer.files.partials.leftovers import remove_leftovers
-from peer.files.deliveries.local_copy import LocalCopy
-from peer.files.mounts import KnownMount
-from peer.files.deliveries.ownership import Ownership
-from peer.files.source.scan import Scanned, scan
-from peer.files.deliveries.survey import has_second_names
 from peer.files.deliveries.delivered_versions import WrittenVersions
+from peer.files.deliveries.local_copy import LocalCopy
+from peer.files.deliveries.ownership import Ownership
+from peer.files.deliveries.survey import has_second_names
+from peer.files.destination import behind_symlink
+from peer.files.mounts import KnownMount
+from peer.files.partials.leftovers import remove_leftovers
+from peer.files.source.scan import Scanned, scan
 from peer.fleet.store.copying import copy_out
 from peer.following.options import LOG
 from peer.progress import Fetched
@@ -43,7 +43,7 @@ LOOK_S: Final = 0.05
 
 
 class CopyTarget(NamedTuple):
-    """What all copies of one follower share."""
+    """What all copies of one subscriber share."""
 
     dest: Path
     leaf: str

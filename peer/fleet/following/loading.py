@@ -1,7 +1,7 @@
 """Carries out :mod:`.plan`: calls a program's ``load`` function for each version, and keeps the old
 one if that fails.
 
-Once the program has a version, no error but its caller's deadline ends the follower.
+Once the program has a version, no error but its caller's deadline ends the subscriber.
 """
 
 from __future__ import annotations
@@ -22,9 +22,9 @@ from peer.fleet.following.programs import Program
 from peer.fleet.following.proofs import Proofs
 from peer.fleet.following.shelf import Shelf
 from peer.fleet.loads import loading
-from peer.following.subscription import Handover
-from peer.following.outages import Lasting
 from peer.following.options import LOG, FollowingPeer, FollowOptions
+from peer.following.outages import OutageRetry
+from peer.following.subscription import Handover
 from peer.progress import Fetched
 from peer.tasks import Cancel
 from peer.transfer.download.name_watch import RETRY_S
@@ -37,11 +37,11 @@ if TYPE_CHECKING:
     from asyncio import AbstractEventLoop
 
 FIRST_ORDER_S: Final = 10.0
-"""How long a follower waits in silence for its first version."""
+"""How long a subscriber waits in silence for its first version."""
 RELOAD_S: Final = 5.0
 """The pause before a program that has no version at all tries again."""
 PROOF_S: Final = 2.0
-"""The interval at which a follower that cannot take turns asks what the rollout has proved."""
+"""The interval at which a subscriber that cannot take turns asks what the rollout has proved."""
 
 
 class ServerPeer(FollowingPeer, Protocol):
@@ -51,7 +51,7 @@ class ServerPeer(FollowingPeer, Protocol):
 
 
 class ServerHandover(Handover):
-    """A handover that also has the follower's family, and the event loop in which it loads."""
+    """A handover that also has the subscriber's family, and the event loop in which it loads."""
 
     def __init__(self, last: Fetched | None = None, family: Family | None = None) -> None:
         super().__init__(last)
@@ -66,7 +66,7 @@ class ServerHandover(Handover):
 
 
 class Loader:
-    """Runs one follower with a ``load`` function, in the follower's thread, until ``stop``."""
+    """Runs one subscriber with a ``load`` function, in the subscriber's thread, until ``stop``."""
 
     def __init__(
         self,
@@ -80,7 +80,7 @@ class Loader:
         self._fetcher, self._options, self._load = peer.fetcher, options, load
         self._handover, self._stop, self._program = handover, stop, program.label
         self._shelf = Shelf(peer.fetcher, peer.host, options, program)
-        self._lasting = Lasting(peer, peer.fetcher.sources.trackers, options, self._shelf)
+        self._lasting = OutageRetry(peer, peer.fetcher.sources.trackers, options, self._shelf)
         self._trouble = Trouble(LOG, options.name)
         self._proofs = Proofs(peer, options, self._lasting.outage)
         self._loaded = handover.family.inherited
@@ -197,7 +197,7 @@ class Loader:
             until.wait(RETRY_S)
 
     def _may_follow(self, until: Cancel) -> bool:
-        """Whether the trackers say now that no rollout decides for this follower."""
+        """Whether the trackers say now that no rollout decides for this subscriber."""
         if not self._proofs.look(self._orders.obstacle, until):
             until.wait(RETRY_S)
             return False

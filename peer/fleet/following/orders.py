@@ -1,7 +1,8 @@
-"""Lets a follower act as the switch command of this host's agent (:mod:`peer.fleet.agent.workers`).
+"""Lets a subscriber act as the switch command of this host's agent
+(:mod:`peer.fleet.agent.workers`).
 
-The follower keeps a connection to the agent's socket open. The agent says there whether the name is
-placed, and which version to load. It takes the end of that connection for the worker's death,
+The subscriber keeps a connection to the agent's socket open. The agent says there whether the name
+is placed, and which version to load. It takes the end of that connection for the worker's death,
 unless the worker has said that it leaves.
 """
 
@@ -23,7 +24,7 @@ from tracker_raft.client.transport.outages import Trouble
 
 RETRY_S: Final = 0.5
 RESTART_S: Final = 60.0
-"""How long a follower waits for an agent that has gone, before it asks the trackers instead."""
+"""How long a subscriber waits for an agent that has gone, before it asks the trackers instead."""
 LEAVE_S: Final = 2.0
 
 
@@ -37,8 +38,8 @@ class Standing(NamedTuple):
 
 
 class Orders:
-    """The connection of one follower to the agent at one of ``sockets``, which may come and go.
-    ``family`` learns when the follower begins to take turns."""
+    """The connection of one subscriber to the agent at one of ``sockets``, which may come and go.
+    ``family`` learns when the subscriber begins to take turns."""
 
     def __init__(
         self,
@@ -50,7 +51,7 @@ class Orders:
     ) -> None:
         self.standing = Standing(None, Cancel())
         self.obstacle = "it has no agent"
-        """Why the follower takes no turns, if it does not."""
+        """Why the subscriber takes no turns, if it does not."""
         self._sockets, self._reference, self._cluster = sockets, reference, cluster
         self._program = program
         self._absence, self._heard_s, self._family = Trouble(LOG, reference), -math.inf, family
@@ -60,7 +61,7 @@ class Orders:
         # It outlives the peer's scope, so that a clean end is not taken for a death.
         self._scope = Scope()
         if sockets:
-            self._scope.every("follower-orders", self._listen)
+            self._scope.every("subscriber-orders", self._listen)
         else:
             self._set(Order())
 

@@ -1,9 +1,9 @@
-"""Decides what a follower with a ``load`` function does next. Pure.
+"""Decides what a subscriber with a ``load`` function does next. Pure.
 
 Rules
 -----
 * The host's agent chooses the version while it has the reference placed. It gets every verdict.
-* A follower that cannot take turns loads only what the rollout has proved, if servers take turns.
+* A subscriber that cannot take turns loads only what the rollout has proved, if servers take turns.
   Otherwise it follows the trackers.
 * A program without a version first loads the one that its host runs, so that it serves while it
   tries a new one. If that fails, it falls back on the one that it kept, and then tries again.
@@ -41,7 +41,7 @@ class Step(NamedTuple):
 
 
 class Proof(NamedTuple):
-    """What the rollout of a reference means for a follower that cannot take turns."""
+    """What the rollout of a reference means for a subscriber that cannot take turns."""
 
     is_paced: bool = False
     has_servers: bool = False
@@ -53,7 +53,7 @@ class Proof(NamedTuple):
 
 
 class Seen(NamedTuple):
-    """The state of a follower. The last three fields begin anew with each order and proof."""
+    """The state of a subscriber. The last three fields begin anew with each order and proof."""
 
     order: Order | None
     """None means that the agent has not answered yet."""

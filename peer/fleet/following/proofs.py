@@ -1,4 +1,4 @@
-"""Asks what the rollout of a reference has proved, for a follower that cannot take turns."""
+"""Asks what the rollout of a reference has proved, for a subscriber that cannot take turns."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ class Proofs:
 
     def look(self, obstacle: str, until: Cancel) -> bool:
         """Bring :attr:`last` up to date, and return False if no tracker has answered. ``obstacle``
-        says why the follower takes no turns. Raises once the follower's deadline has passed."""
+        says why the subscriber takes no turns. Raises once the subscriber's deadline has passed."""
         options = self._options
         if options.fresh or options.offline or self._host.linked(options.name) is not None:
             self.last = Proof()  # the link of a stopped agent has had its turn

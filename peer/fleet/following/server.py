@@ -19,14 +19,15 @@ from peer.fleet.following.family import FOR_WORKERS, Family
 from peer.fleet.following.fork_hooks import RUNNING, close_all
 from peer.fleet.following.loading import Loader, ServerHandover, ServerPeer
 from peer.fleet.following.programs import program_of
-from peer.following.subscription import EXIT_S, Following, Handover
 from peer.following.options import LOG, FollowOptions
-from peer.following.start import Owner, run_follower
+from peer.following.start import Owner, run_subscriber
+from peer.following.subscription import EXIT_S, Following, Handover
 from peer.progress import Fetched
 from peer.tasks import Cancel
 
 CHILD_S: Final = 0.2
-"""A forked child waits this long, because many only run another program, or close the follower."""
+"""A forked child waits this long, because many only run another program, or close the
+subscriber."""
 
 
 def server_iterator(
@@ -38,7 +39,7 @@ def server_iterator(
     cancel: threading.Event | None,
     **named: Any,
 ) -> Following:
-    """Return the iterator of a follower that calls ``load``. ``owner`` gives it its peer."""
+    """Return the iterator of a subscriber that calls ``load``. ``owner`` gives it its peer."""
     program, options = program_of(load), FollowOptions(name, dest, **named)
 
     def deliver(
@@ -46,7 +47,7 @@ def server_iterator(
     ) -> None:
         Loader(peer, checked, program, peer.fetcher.work.callback(load), handover, stop).run()
 
-    follow = partial(run_follower, options, owner, cancel, deliver)
+    follow = partial(run_subscriber, options, owner, cancel, deliver)
     return ServerFollowing(
         name, partial(_run, name, follow), children=children, is_offline=bool(options.offline)
     )
@@ -63,7 +64,7 @@ def _run(name: str, follow: Callable[[ServerHandover], None], handover: ServerHa
             cure = family.cure or FOR_WORKERS
             LOG.error("%s: this forked process gets no new version (%s)%s", name, error, cure)
             raise
-    family.close()  # a child whose follower has failed stays missing
+    family.close()  # a child whose subscriber has failed stays missing
 
 
 class ServerFollowing(Following):

@@ -31,8 +31,8 @@ from peer.content.manifest import Manifest, content_id, decode
 from peer.fetching.fetcher import Fetcher
 from peer.fetching.followed import files_at, intact, unmoved
 from peer.files.destination import explained, place_for
-from peer.files.partials.leftovers import owner_of
 from peer.files.mounts import KnownMount
+from peer.files.partials.leftovers import owner_of
 from peer.files.removal import remove
 from peer.files.source.scan import Scanned, scan
 from peer.files.volume import takes_files, volume_at
@@ -42,7 +42,7 @@ from peer.fleet.following.loaded_copy import CopyTarget, LoadedCopy
 from peer.fleet.following.programs import Program
 from peer.fleet.store.local.links import VERSIONS
 from peer.fleet.store.local.versions import VersionPaths
-from peer.following.last_version import KeptFile, KeptVersion, key_of
+from peer.following.last_version import KeptVersion, LastVersionFile, key_of
 from peer.following.options import LOG, FollowOptions
 from peer.progress import Fetched, Progress
 from peer.tasks import Cancel
@@ -67,8 +67,9 @@ class _Held(NamedTuple):
 
 
 class Shelf:
-    """The versions of one follower, which implements :class:`~peer.following.outages.Destination`.
-    ``program`` tells it from other programs that follow the name. One thread uses it."""
+    """The versions of one subscriber, which implements
+    :class:`~peer.following.outages.Destination`. ``program`` tells it from other programs that
+    follow the name. One thread uses it."""
 
     def __init__(
         self, fetcher: Fetcher, host: Host, options: FollowOptions, program: Program
@@ -97,8 +98,8 @@ class Shelf:
             dest, self._leaf, options.link, KnownMount(dest), *shelf, self._fetcher, asked
         )
 
-    def _kept_in(self, file: Path, files: Sequence[str] = ()) -> KeptFile:
-        return KeptFile(file, self._options.name, self._host.cluster(), files)
+    def _kept_in(self, file: Path, files: Sequence[str] = ()) -> LastVersionFile:
+        return LastVersionFile(file, self._options.name, self._host.cluster(), files)
 
     # -- getting a version ------------------------------------------------------------------------
 
@@ -331,7 +332,7 @@ def _is_writable(directory: Path) -> bool:
 
 
 def _own(shelf: Path) -> Path:
-    """Return ``shelf``, or one beside it if another user's follower was there first."""
+    """Return ``shelf``, or one beside it if another user's subscriber was there first."""
     user, parent = os.geteuid(), shelf.parent
     other = parent.with_name(f"{parent.name}-{user}") / shelf.name
     is_closed = os.path.lexists(parent) and not os.access(parent, os.W_OK, effective_ids=True)

@@ -1,7 +1,8 @@
 """Notices that gunicorn ends this worker as a failure.
 
 A worker that exceeds ``--timeout``, or that raises outside a request, still exits in order, and
-closes its followers like a recycled one. Only the hooks of gunicorn's settings tell the two apart.
+closes its subscribers like a recycled one. Only the hooks of gunicorn's settings tell the two
+apart.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
-"""What a follower must know of uWSGI, which forks and ends its workers in C.
+"""What a subscriber must know of uWSGI, which forks and ends its workers in C.
 
 By default, its master forks without Python's hooks, and without the interpreter's lock. A worker
-then has no follower, and hangs if one of the master's threads held that lock. No hook in the worker
-can repair that, so a follower refuses to start before such a fork.
+then has no subscriber, and hangs if one of the master's threads held that lock. No hook in the
+worker can repair that, so a subscriber refuses to start before such a fork.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ def is_present() -> bool:
 
 
 def check(name: str) -> None:
-    """Raise :class:`LocalError` if a follower that starts now would not run in the workers."""
+    """Raise :class:`LocalError` if a subscriber that starts now would not run in the workers."""
     if (server := _server()) is None:
         return
     cures = ["--lazy-apps"] if _will_fork_unseen(server) else []

@@ -16,9 +16,9 @@ from typing import Any, Final, Protocol, TypeVar
 
 from peer.content.manifest import Manifest, content_id
 from peer.fetching.cancelling import cancellable, reading_until
+from peer.files.deliveries.records import note_shared
 from peer.files.source.changes import change_since, was_written_to
 from peer.files.source.listing import Listing
-from peer.files.deliveries.records import note_shared
 from peer.files.source.scan import HashProgress, Scanned, hashed
 from peer.fleet.agent_socket.connection import AgentFailed, OptionalAgent
 from peer.fleet.agent_socket.location import sockets_of

@@ -22,6 +22,9 @@ from pathlib import Path
 from peer.content.file_filter import select_files
 from peer.content.manifest import FileEntry, Kind, content_id
 from peer.files.deliveries.delivery import Delivery
+from peer.files.deliveries.inventory import Inventory
+from peer.files.deliveries.kept_rights import link_keeps_readers
+from peer.files.deliveries.ownership import Ownership
 from peer.files.destination import (
     NoSpace,
     check_destination,
@@ -31,16 +34,13 @@ from peer.files.destination import (
     part_path,
 )
 from peer.files.holes import write_sparse
-from peer.files.deliveries.inventory import Inventory
-from peer.files.deliveries.kept_rights import link_keeps_readers
-from peer.files.partials.leftovers import for_this_user, give_way_after, make_room, room_taken
-from peer.files.live_fetch import Live
+from peer.files.live_fetch import LiveFetch
 from peer.files.open_files import write_all
-from peer.files.deliveries.ownership import Ownership
+from peer.files.partials.leftovers import for_this_user, give_way_after, make_room, room_taken
+from peer.files.partials.outside_writes import has_coarse_time
 from peer.files.partials.partial import OnKept, Partial
 from peer.files.removal import remove
 from peer.files.source.scan import Scanned
-from peer.files.partials.outside_writes import has_coarse_time
 from peer.files.volume import volume_at
 from peer.fleet.store.arriving import ArrivingTree
 from peer.fleet.store.disk import DISK
@@ -85,7 +85,7 @@ def copy_out(
     inventory: Inventory | None = None,
     confirm: Callable[[], object] = lambda: None,
     wait_for_files: Callable[[], bool] | None = None,
-    live: Live | None = None,
+    live: LiveFetch | None = None,
 ) -> None:
     """Copy or link a stored content to ``destination``.
 

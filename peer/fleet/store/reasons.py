@@ -1,7 +1,7 @@
 """Lists a store's own reasons why a content stays. Pure.
 
-:mod:`tracker_raft.protocol.deletion_rules` says what overrides each. The trackers have more reasons,
-so the store also asks its :class:`~peer.fleet.store.consent.CopyGuard`.
+:mod:`tracker_raft.protocol.deletion_rules` says what overrides each. The trackers have more
+reasons, so the store also asks its :class:`~peer.fleet.store.consent.CopyGuard`.
 """
 
 from __future__ import annotations
@@ -12,8 +12,8 @@ from typing import NamedTuple
 
 from peer.fleet.store.inventory import StoredContent
 from tracker_raft.errors import BadRequest
-from tracker_raft.protocol.fields import split_reference
 from tracker_raft.protocol.deletion_rules import Reason
+from tracker_raft.protocol.fields import split_reference
 
 
 class HostFacts(NamedTuple):

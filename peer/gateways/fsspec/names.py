@@ -23,8 +23,8 @@ from peer.gateways.fsspec.scans import Scans
 from peer.gateways.holds import is_freed
 from peer.gateways.polls import Ask
 from peer.gateways.references import meanings
-from peer.peer import Peer
 from peer.origins.source import first_bound
+from peer.peer import Peer
 from peer.transfer.download.request import Resolved
 from tracker_raft.errors import BadRequest, NotFound, P2PError
 from tracker_raft.protocol.fields import parse_content_hex

@@ -165,7 +165,11 @@ class Scans:
                 "mixes no versions. To get the new one, call "
                 "fsspec.filesystem('p2p').invalidate_cache(%r) between two scans. To stay, "
                 "read @v%d",
-                *(found.asked, scan.version, BEHIND_S, found.asked, scan.version),
+                found.asked,
+                scan.version,
+                BEHIND_S,
+                found.asked,
+                scan.version,
             )
         return scan.found
 

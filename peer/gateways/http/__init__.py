@@ -3,7 +3,7 @@
 * :mod:`interface`: what other programs of the host can ask; read it first.
 * :mod:`responses`: runs handlers in threads, and streams files with ranges and conditions.
 * :mod:`conditions`: decides conditional GET and HEAD requests. Pure.
-* :mod:`worker_routes`: lets followers take part in switches.
+* :mod:`worker_routes`: lets subscribers take part in switches.
 * :mod:`health_route`: says whether the store takes writes.
 * :mod:`bound`: the files of names that are read at their origin.
 """

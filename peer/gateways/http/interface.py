@@ -40,8 +40,8 @@ from peer.gateways.http.bound import BoundFiles
 from peer.gateways.http.responses import BYTES, Responder, Unread, held_back, refusal, unmet
 from peer.gateways.reader import AgentReader
 from peer.gateways.references import meanings
-from peer.peer import Peer
 from peer.origins.fetching import Read
+from peer.peer import Peer
 from peer.reading.index import listing_of
 from peer.tasks import Scope, result_of
 from peer.transfer.download.request import Resolved

@@ -1,4 +1,4 @@
-"""The routes of the agent's socket through which followers take part in switches.
+"""The routes of the agent's socket through which subscribers take part in switches.
 
 ``GET /orders/REFERENCE`` streams the orders of :mod:`peer.fleet.agent.workers` for as long as the
 worker lives, and ``POST /outcome`` reports on one. The socket for the server group serves nothing

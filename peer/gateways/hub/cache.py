@@ -25,8 +25,8 @@ from urllib.parse import quote
 
 from peer.content.manifest import check_path
 from peer.files.deliveries.delivery import whole_file
-from peer.files.destination import explained
 from peer.files.deliveries.kept_rights import link_keeps_readers
+from peer.files.destination import explained
 from peer.files.open_files import sync_path
 from peer.gateways.hub.listing import BAD_TOKEN, Repo
 from peer.gateways.hub.routes import STORED

@@ -24,9 +24,9 @@ from peer.gateways.hub.preheat import placed_repositories
 from peer.gateways.hub.upstream import Hub
 from peer.gateways.pull_through.core import PullThrough
 from peer.gateways.reader import AgentReader
-from peer.peer import Peer
 from peer.origins.credentials import hub_endpoint
 from peer.origins.urls import WEB
+from peer.peer import Peer
 from peer.support.http_thread import HttpThread
 from peer.tasks import Scope
 from tracker_raft.config import Address, is_loopback

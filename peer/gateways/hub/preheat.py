@@ -10,11 +10,11 @@ from peer.gateways.hub.listing import HubFile, HubRefusal, Repo
 from peer.gateways.hub.upstream import Hub
 from peer.gateways.pull_through.blob import Blob
 from peer.gateways.pull_through.preheat import BlobLister
-from peer.peer import Peer
 from peer.origins.credentials import hub_credentials
 from peer.origins.hub import HubPath
 from peer.origins.opening import is_listed
 from peer.origins.urls import encoded_url
+from peer.peer import Peer
 from tracker_raft.origins.protocol.placed_repos import repo_url
 
 FOLLOW_S: Final = 600.0

@@ -156,7 +156,8 @@ class UrlPublication:
             _log.warning(
                 "%s has only an origin, so it cannot roll out: no agent may publish it, and this "
                 "machine cannot read it. Publish it again on a machine that can. %s",
-                *(request.name, error),
+                request.name,
+                error,
             )
             return bound
         if request.wait:

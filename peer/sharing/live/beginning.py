@@ -19,9 +19,9 @@ from peer.files.source.hash_cache import change_time_in
 from peer.files.source.listing import ListedFile, Listing, SourceFile
 from peer.sharing import settling
 from peer.sharing.in_use import InUse, Logs
+from peer.sharing.live.pending_changes import Order, Reading, never_rests
 from peer.sharing.live.published import Published, Put, unproven
 from peer.sharing.live.reading import Reader
-from peer.sharing.live.pending_changes import Order, Reading, never_rests
 from peer.sharing.settling import EMPTY, any_file, is_file
 from peer.sharing.tree import Tree
 from tracker_raft.errors import BadRequest, LocalError

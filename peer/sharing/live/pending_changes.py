@@ -133,7 +133,7 @@ def never_rests(place: str, logs: Logs, path: str) -> str:
     return why if path in logs else f"{why}. {logs.advice(path)}"
 
 
-class Waiting:
+class PendingChanges:
     """The entries in which ``present`` differs from ``published``. With ``trusts_inodes``, equal
     stamps under another path mean the same file. With ``may_empty``, the last file may go."""
 

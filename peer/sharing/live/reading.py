@@ -15,13 +15,13 @@ from typing import Final
 from msgspec import Struct
 
 from peer.content.pieces import HASH_BYTES
-from peer.files.source.changing_files import Hashed
-from peer.files.source.hash_cache import is_settled, stamps_of
 from peer.files.holes import is_hole, zero_hash
 from peer.files.open_files import fill
+from peer.files.source.changing_files import Hashed
+from peer.files.source.hash_cache import is_settled, stamps_of
 from peer.files.source.writers import Writers
-from peer.support.file_buffer import file_buffer
 from peer.sharing.live.pending_changes import Order, Reading
+from peer.support.file_buffer import file_buffer
 from tracker_raft.errors import LocalError
 from tracker_raft.support.system import real_time as time
 

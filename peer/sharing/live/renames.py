@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterable, Iterator, Mapping
 
 from peer.content.manifest import parents_of
-from peer.files.source.listing import ListedFile
 from peer.files.names import folded
+from peer.files.source.listing import ListedFile
 from peer.sharing.live.published import Batch, Published, above
 from peer.sharing.settling import EMPTY, Entry
 

@@ -24,13 +24,13 @@ from peer.sharing.hashes import Hashes
 from peer.sharing.live import pending_changes
 from peer.sharing.live.beginning import Beginning, First
 from peer.sharing.live.notices import Notices
+from peer.sharing.live.pending_changes import Order, PendingChanges
 from peer.sharing.live.published import Batch
 from peer.sharing.live.reading import Reader
-from peer.sharing.live.pending_changes import Order, Waiting
-from peer.sharing.version_publisher import NotWatchable
-from peer.sharing.settling import Changes, any_file
 from peer.sharing.restart_rules import with_restart
+from peer.sharing.settling import Changes, any_file
 from peer.sharing.tree import Tree
+from peer.sharing.version_publisher import NotWatchable
 from peer.sharing.watcher import Start, Watcher
 from tracker_raft.errors import LocalError, P2PError, TooLarge
 from tracker_raft.support.backoff import backoff_s
@@ -79,7 +79,7 @@ class LiveWatcher(Watcher):
             raise LocalError(f"{unread['']}; nothing was shared. Try again when that is over")
         scanned, now_s = published.after(batch), time.monotonic()
         self._published, self._kind = published, tree.kind
-        self._waiting = Waiting(
+        self._waiting = PendingChanges(
             published,
             tree,
             self._logs,

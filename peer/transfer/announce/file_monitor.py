@@ -53,8 +53,8 @@ class MonitoredContent(Protocol):
 
 @runtime_checkable
 class Renewable(Protocol):
-    """A content that can be hashed again. :class:`peer.files.source.shared_files.SharedFiles` implements
-    it."""
+    """A content that can be hashed again. :class:`peer.files.source.shared_files.SharedFiles`
+    implements it."""
 
     def renew(self, file: int, stopped: Callable[[], bool]) -> bool: ...
 

@@ -248,7 +248,9 @@ class PeerLease:
         """Return the granted time and the number of joined swarms."""
         join = partial(
             self._swarms.join_many,
-            *(self._peer, place.address, contents),
+            self._peer,
+            place.address,
+            contents,
             complete=complete,
             zone=place.zone,
             lease_s=self._lease_s,

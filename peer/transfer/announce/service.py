@@ -28,8 +28,8 @@ from peer.trackers import Trackers, serve_all_users
 from peer.transfer.announce.equal_copies import combined
 from peer.transfer.announce.file_monitor import FileMonitor
 from peer.transfer.announce.lease import PeerLease
-from peer.transfer.announce.other_seeders import Dialler
 from peer.transfer.announce.listen_address import ListenAddress, local_address
+from peer.transfer.announce.other_seeders import Dialler
 from peer.transfer.announce.tracker_location import TrackerLocation
 from peer.transfer.delta.base import FindBase
 from peer.transfer.protocol.tls import PeerTls

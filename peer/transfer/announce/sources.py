@@ -59,8 +59,8 @@ def listed_beside(
     selection: Selection | None,
     progress: scan.HashProgress | None,
 ) -> tuple[Listing, FileRecord | None]:
-    """List ``path`` as :func:`peer.files.source.offered.list_path` does. ``version`` is the one that the
-    path must hold, or a function that finds one which it may hold.
+    """List ``path`` as :func:`peer.files.source.offered.list_path` does. ``version`` is the one
+    that the path must hold, or a function that finds one which it may hold.
 
     Serving a version that exists publishes nothing. So if the path equals it only with its
     protected entries, they are listed too, and that version is returned.

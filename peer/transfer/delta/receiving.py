@@ -27,8 +27,8 @@ from typing import Final
 from peer.content.manifest import content_id
 from peer.content.pieces import Run, Span
 from peer.content.ranges import Ranges
-from peer.files.source.scan import Scanned, scan
 from peer.files.partials.piece_files import PieceFiles
+from peer.files.source.scan import Scanned, scan
 from peer.limits import DELTA_BYTES_MAX
 from peer.tasks import Cancel
 from peer.transfer.delta.base import Base

@@ -2,8 +2,9 @@
 
 This package adds the sockets, threads and files to those pure decisions. A *download* obtains the
 wanted pieces of one content. It borrows each *connection* from the *pool*, which *dials* the peer
-if none is idle. A thread receives the pieces and has :meth:`peer.files.partials.piece_files.PieceFiles.put` verify
-and write them. A *neighbour* is another fetch of the same content on this machine.
+if none is idle. A thread receives the pieces and has
+:meth:`peer.files.partials.piece_files.PieceFiles.put` verify and write them. A *neighbour* is
+another fetch of the same content on this machine.
 
 This package does not import :mod:`peer.origins`. A download gets the pieces of an origin
 through a :class:`.interfaces.PieceSource` or a :class:`.downloader.FallbackSource`.
@@ -23,6 +24,6 @@ through a :class:`.interfaces.PieceSource` or a :class:`.downloader.FallbackSour
 * :mod:`.arriving` lets a program read a file while it arrives.
 * :mod:`.name_watch` notices that a name means another version.
 * :mod:`.time_limits` divides one timeout among the steps of a fetch.
-* :mod:`.connection_owner` says what a connection needs of its download, and :mod:`.interfaces` what a download
-  needs of the trackers and the seeder.
+* :mod:`.connection_owner` says what a connection needs of its download, and :mod:`.interfaces` what
+  a download needs of the trackers and the seeder.
 """

@@ -6,7 +6,7 @@ end it. :mod:`peer.transfer.download.pipeline` requests the pieces over it.
 Without work it waits for an event of the download and for an announcement of the peer at the same
 time: ``poll`` on the socket and on an ``eventfd``.
 
-The download appears here as a :class:`~peer.transfer.download.connection_owner.Task`.
+The download appears here as a :class:`~peer.transfer.download.connection_owner.ConnectionOwner`.
 """
 
 from __future__ import annotations
@@ -21,8 +21,8 @@ from peer.content.manifest import Manifest
 from peer.content.ranges import Ranges
 from peer.files.partials.piece_files import PieceFiles
 from peer.tasks import Cancel as CancelToken
+from peer.transfer.download.connection_owner import ConnectionOwner, Rebuilt
 from peer.transfer.download.pool import PeerLoan, Target
-from peer.transfer.download.connection_owner import Rebuilt, Task
 from peer.transfer.protocol import messages
 from peer.transfer.protocol.connection import AddressCheck, Lost, PeerConnection, allow_all
 from peer.transfer.protocol.messages import GetManifest, Greeting, Have, ShowTicket
@@ -62,7 +62,7 @@ class BorrowedConnection:
 
     def __init__(
         self,
-        task: Task,
+        task: ConnectionOwner,
         record: PeerRecord,
         link: PeerConnection | None = None,
     ) -> None:

@@ -13,7 +13,7 @@ from peer.files.partials.piece_files import PieceFiles
 from peer.support.throttle import Throttle
 from peer.transfer.download.pool import PeerPool
 from peer.transfer.protocol.tls import PeerTls
-from peer.transfer.swarm.scheduler import Swarm
+from peer.transfer.swarm.scheduler import PieceScheduler
 from tracker_raft.errors import P2PError
 from tracker_raft.protocol.records import PeerRecord
 
@@ -40,14 +40,14 @@ class IdleConnection(Protocol):
         download's lock."""
 
 
-class Task(Protocol):
+class ConnectionOwner(Protocol):
     """The interface that a connection needs of its download. The lock ``changed`` guards ``swarm``,
     ``stopped`` and ``waiting``."""
 
     @property
     def changed(self) -> threading.Condition: ...
     @property
-    def swarm(self) -> Swarm: ...
+    def swarm(self) -> PieceScheduler: ...
     @property
     def content(self) -> bytes: ...
     @property

@@ -14,17 +14,17 @@ from functools import partial
 from peer.limits import PeerLimits, Tuning
 from peer.support.counters import DownloadCounts
 from peer.tasks.scope import Closing
+from peer.transfer.download.connection_owner import ConnectionOwner
 from peer.transfer.download.outcome import Outcome
 from peer.transfer.download.peer_table import Entry, PeerTable
 from peer.transfer.download.pipeline import DownloadConnection
 from peer.transfer.download.pool import AddressInUse
-from peer.transfer.download.connection_owner import Task
 from peer.transfer.protocol.channel import Channel
 from peer.transfer.protocol.connection import Lost, PeerConnection
 from peer.transfer.protocol.messages import Answered
 from peer.transfer.swarm import parallel_connections
 from peer.transfer.swarm.known_peers import FRUITLESS_MAX
-from peer.transfer.swarm.peers_needed import Need
+from peer.transfer.swarm.peers_needed import PeersNeeded
 from peer.transfer.swarm.reach import not_to_be_dialled
 from tracker_raft.config import Address
 from tracker_raft.errors import LocalError, P2PError
@@ -45,20 +45,24 @@ class DownloadConnections:
     """Whether a peer that no longer serves the content is retried, as an absent one is."""
 
     def __init__(
-        self, task: Task, peers: PeerTable, limits: PeerLimits, trackers_local: Callable[[], bool]
+        self,
+        task: ConnectionOwner,
+        peers: PeerTable,
+        limits: PeerLimits,
+        trackers_local: Callable[[], bool],
     ) -> None:
         self._task = task
         self.peers = peers
         self._limits = limits
         self._trackers_local = trackers_local
         self._threads: dict[DownloadConnection, threading.Thread] = {}
-        self._widenings: dict[str, parallel_connections.Widening] = {}
+        self._widenings: dict[str, parallel_connections.ParallelConnections] = {}
         self._added: set[DownloadConnection] = set()
         """The extra connections beyond the usual number per peer. A peer need not accept them."""
         self._late: set[DownloadConnection] = set()
         """The reused connections that have got a spare."""
         self._cores = _cores()
-        self.need = Need(limits.fetch_peers_max)
+        self.need = PeersNeeded(limits.fetch_peers_max)
         self._ended_counts = DownloadCounts()
         """The summed counters of the connections that have ended."""
         self._rechoose_at_s = time.monotonic() + limits.rechoose_s
@@ -127,7 +131,7 @@ class DownloadConnections:
             swarm.widened(entry.peer, 0)
             return usual
         if (state := self._widenings.get(entry.peer)) is None:
-            state = parallel_connections.Widening(usual, store.manifest.piece_bytes)
+            state = parallel_connections.ParallelConnections(usual, store.manifest.piece_bytes)
             self._widenings[entry.peer] = state
         if state.wanted > usual and entry.peer in swarm.busy_peers(now_s):
             state.step_back(now_s)

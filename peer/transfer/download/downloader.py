@@ -43,16 +43,17 @@ from peer.files.destination import (
     without_delivery,
 )
 from peer.files.partials.leftovers import Relay
-from peer.files.partials.resume import LocalPieces, RepairablePieces, manifest_to_repair
-from peer.files.source.scanned import Scanned
 from peer.files.partials.piece_files import PieceFiles
+from peer.files.partials.resume import LocalPieces, RepairablePieces, manifest_to_repair
 from peer.files.partials.writeback import STEP_BYTES, write_back
+from peer.files.source.scanned import Scanned
 from peer.limits import DEFAULT_TUNING, PeerLimits
 from peer.progress import AgentProgress, Fetched, Progress, RateMeter
 from peer.support.counters import DownloadCounts, FetchCounters
 from peer.tasks import Cancel, Scope
 from peer.tasks.scope import Closing
 from peer.transfer.download.arriving import Demand
+from peer.transfer.download.connection_owner import IdleConnection, Rebuilt
 from peer.transfer.download.connections import DownloadConnections
 from peer.transfer.download.equal_pieces import Copies
 from peer.transfer.download.interfaces import PieceSource, TrackerView
@@ -61,19 +62,18 @@ from peer.transfer.download.partial_service import PartialService
 from peer.transfer.download.peer_search import PeerSearch
 from peer.transfer.download.peer_table import Outlook, PeerTable
 from peer.transfer.download.pool import PeerPool
-from peer.transfer.download.connection_owner import IdleConnection, Rebuilt
 from peer.transfer.download.time_limits import MORE_TIME
 from peer.transfer.protocol import messages
 from peer.transfer.protocol.tls import PeerTls
-from peer.transfer.swarm.cross_zone import Crossing
+from peer.transfer.swarm.cross_zone import CrossZonePolicy
 from peer.transfer.swarm.held import HeldPieces
-from peer.transfer.swarm.peers_needed import PIECES_PER_PEER
 from peer.transfer.swarm.peer_selection import (
     PeerSelection,
     UcbSelection,
     layered,
 )
-from peer.transfer.swarm.scheduler import Swarm
+from peer.transfer.swarm.peers_needed import PIECES_PER_PEER
+from peer.transfer.swarm.scheduler import PieceScheduler
 from peer.transfer.swarm.zone_order import NO_SELECTION, selection_of
 from tracker_raft.errors import BadRequest, Busy, P2PError, Unavailable
 from tracker_raft.protocol import failure_phrases
@@ -84,8 +84,8 @@ from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 if TYPE_CHECKING:
     from peer.files.deliveries.inventory import Inventory
-    from peer.files.live_fetch import Live
     from peer.files.deliveries.ownership import Ownership
+    from peer.files.live_fetch import LiveFetch
     from peer.transfer.delta.receiving import DeltaReceiver
 
 TICK_S = 0.1
@@ -190,7 +190,7 @@ class DownloadOptions(Struct, frozen=True):
     """Brings the partial of the version that was given up for this one, and takes this one's."""
     inventory: Inventory | None = None
     """What is known about the files at the destination. It learns the new ones."""
-    live: Live | None = None
+    live: LiveFetch | None = None
     """It is given for a live version, and learns which files are left out."""
 
 
@@ -274,11 +274,11 @@ class Download:
         """A condition that is notified when the manifest or a piece arrives, and when the download
         ends."""
         self.store: PieceFiles | None = None
-        self.swarm = Swarm(
+        self.swarm = PieceScheduler(
             chance,
             sequential=options.sequential,
             tuning=DEFAULT_TUNING,
-            crossing=Crossing(ZONE_PART * limits.stall_timeout_s),
+            crossing=CrossZonePolicy(ZONE_PART * limits.stall_timeout_s),
         )
         self._held = HeldPieces()
         self.down, self.waiting = self.pool.down, set[IdleConnection]()
@@ -470,7 +470,7 @@ class Download:
                 "pieces_doubled": self.swarm.pieces_doubled,
             }
 
-    # -- what connections need (peer.transfer.download.connection_owner.Task) ----------------------------------
+    # -- what connections need (peer.transfer.download.connection_owner.ConnectionOwner) ----------------------------------
 
     def wake(self) -> None:
         self.changed.notify_all()
@@ -734,7 +734,7 @@ class Download:
             self._has_a_file = self.store.can_finish_in_part()
         return self._has_a_file
 
-    def _has_waited(self, live: Live, passed_s: float) -> bool:
+    def _has_waited(self, live: LiveFetch, passed_s: float) -> bool:
         with self.changed:
             has_source, is_sure = self.expects_data or self._works(), self._peers.has_all_answers
             if not has_source and self._copies is not None:  # peers may have only the duplicates

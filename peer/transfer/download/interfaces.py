@@ -9,8 +9,8 @@ from msgspec import Struct
 
 from peer.content.manifest import Manifest
 from peer.content.ranges import Ranges
-from peer.files.source.shared_files import Content
 from peer.files.partials.piece_files import PieceFiles
+from peer.files.source.shared_files import Content
 from peer.transfer.protocol.channel import Channel
 from tracker_raft.protocol.records import PeerRecord
 

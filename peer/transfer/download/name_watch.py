@@ -1,4 +1,4 @@
-"""Notices that a name or tag means another version, for followers and for fetches that move on.
+"""Notices that a name or tag means another version, for subscribers and for fetches that move on.
 
 A notification from the trackers only triggers a look-up, so versions that were replaced during a
 long fetch are skipped, and a missed notification does no harm.

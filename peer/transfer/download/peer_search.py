@@ -14,12 +14,12 @@ from peer.limits import PeerLimits
 from peer.support.boundary import BOUNDARY
 from peer.tasks import Loop, Scope, interrupted_by
 from peer.tasks.foreign import call_aside
+from peer.transfer.download.connection_owner import ConnectionOwner
 from peer.transfer.download.connections import DownloadConnections
 from peer.transfer.download.interfaces import FindPeers, SomePeers
 from peer.transfer.download.neighbours import Neighbours
 from peer.transfer.download.partial_service import PartialService
 from peer.transfer.download.peer_table import Outlook
-from peer.transfer.download.connection_owner import Task
 from peer.transfer.swarm.budget import ANSWER_S
 from tracker_raft.errors import P2PError
 from tracker_raft.protocol.records import PeerRecord
@@ -47,7 +47,7 @@ class PeerSearch:
     def __init__(
         self,
         scope: Scope,
-        task: Task,
+        task: ConnectionOwner,
         connections: DownloadConnections,
         find_peers: FindPeers,
         service: PartialService,

@@ -15,11 +15,11 @@ from typing import Any, NamedTuple
 from peer.transfer.download.neighbours import Neighbours
 from peer.transfer.download.pipeline import DownloadConnection
 from peer.transfer.download.pool import PeerPool, Target
+from peer.transfer.swarm.kept_peers import FEW_PEERS, KeptPeers, Load, split
 from peer.transfer.swarm.known_peers import KnownPeer, KnownPeers
 from peer.transfer.swarm.peer_selection import Candidate, PeerSelection
-from peer.transfer.swarm.kept_peers import FEW_PEERS, Load, Places, split
 from peer.transfer.swarm.reach import Dials
-from peer.transfer.swarm.scheduler import Swarm
+from peer.transfer.swarm.scheduler import PieceScheduler
 from peer.transfer.swarm.zone_order import ZoneOrder
 from tracker_raft.protocol.records import PeerRecord
 from tracker_raft.protocol.swarm import INVITED_MAX
@@ -56,7 +56,7 @@ class PeerTable(KnownPeers[DownloadConnection]):
     def __init__(
         self,
         own: PeerRecord,
-        swarm: Swarm,
+        swarm: PieceScheduler,
         selection: PeerSelection,
         places_max: int,
         random_source: random.Random,
@@ -334,9 +334,9 @@ class PeerTable(KnownPeers[DownloadConnection]):
         zone = self._zone
         return [entry for entry in self if (entry.record.zone != zone) is is_far]
 
-    def _split(self, places: int) -> Places:
+    def _split(self, places: int) -> KeptPeers:
         if not self._zone or all(self.useless(one) for one in self if self.is_far(one)):
-            return Places(places, 0)
+            return KeptPeers(places, 0)
         return split(places, self._swarm.crossing, self._near_peers, self._tuning.far_peers_min)
 
     def _places(self, now_s: float) -> int:

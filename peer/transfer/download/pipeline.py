@@ -21,7 +21,7 @@ from peer.files.partials.piece_files import PieceFiles
 from peer.limits import DELTA_BYTES_MAX, RUN_BYTES_MAX
 from peer.support.file_buffer import file_buffer
 from peer.transfer.download.connection import BorrowedConnection
-from peer.transfer.download.connection_owner import Task
+from peer.transfer.download.connection_owner import ConnectionOwner
 from peer.transfer.protocol import messages
 from peer.transfer.protocol.connection import PeerConnection
 from peer.transfer.protocol.messages import Cancel, GetOutline, GetPieces, Pass
@@ -73,7 +73,9 @@ class _Pending(Struct):
 class DownloadConnection(BorrowedConnection):
     """A connection that fetches the pieces which the swarm gives it; one thread uses it."""
 
-    def __init__(self, task: Task, record: PeerRecord, link: PeerConnection | None = None) -> None:
+    def __init__(
+        self, task: ConnectionOwner, record: PeerRecord, link: PeerConnection | None = None
+    ) -> None:
         super().__init__(task, record, link)
         self._pending: deque[_Pending] = deque()
         self._buffer = memoryview(bytearray(0))

@@ -299,8 +299,17 @@ class Invited(Operation, frozen=True):
 BY_OPERATION: dict[str, type[Operation]] = {
     cls.op: cls
     for cls in (
-        *(Hello, GetManifest, Have, GetPieces, GetOutline, GetDelta),
-        *(Pass, Release, Cancel, ShowTicket, Invited),
+        Hello,
+        GetManifest,
+        Have,
+        GetPieces,
+        GetOutline,
+        GetDelta,
+        Pass,
+        Release,
+        Cancel,
+        ShowTicket,
+        Invited,
     )
 }
 

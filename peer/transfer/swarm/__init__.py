@@ -16,10 +16,10 @@ peer would deliver late, and in the *endgame* it requests the last pieces a seco
 * :mod:`.requests` records what each peer was asked for, and :mod:`.rates` measures its speed.
 * :mod:`.stealing` decides about stealing and the endgame.
 * :mod:`.known_peers` remembers the peers, and :mod:`.peer_selection` chooses those to connect to.
-* :mod:`.zone_order` says which peers of the own zone come first, and :mod:`.cross_zone` when to take
-  pieces from other zones. :mod:`.kept_peers` decides how many peers to keep in each.
-* :mod:`.peers_needed` decides how many peers a download uses, and :mod:`.parallel_connections` how many connections
-  each of them gets.
+* :mod:`.zone_order` says which peers of the own zone come first, and :mod:`.cross_zone` when to
+  take pieces from other zones. :mod:`.kept_peers` decides how many peers to keep in each.
+* :mod:`.peers_needed` decides how many peers a download uses, and :mod:`.parallel_connections` how
+  many connections each of them gets.
 * :mod:`.lending` shares the connections among downloads, within the :mod:`.budget` of their host.
 * :mod:`.absences` remembers for all those downloads which peers have not answered.
 * :mod:`.reach` decides which addresses may be dialled, and how often.

@@ -64,7 +64,7 @@ class Situation(NamedTuple):
     """The first missing piece for which a reader waits."""
 
 
-class Crossing:
+class CrossZonePolicy:
     """The decisions of one download. ``wait_max_s`` is the longest silence that it bears before it
     dials far peers."""
 

@@ -1,4 +1,4 @@
-"""The decisions of :class:`~peer.transfer.swarm.scheduler.Swarm` for one connection. Pure
+"""The decisions of :class:`~peer.transfer.swarm.scheduler.PieceScheduler` for one connection. Pure
 values."""
 
 from __future__ import annotations

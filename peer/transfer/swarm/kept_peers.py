@@ -16,7 +16,7 @@ from __future__ import annotations
 import math
 from typing import Final, NamedTuple
 
-from peer.transfer.swarm.cross_zone import Crossing
+from peer.transfer.swarm.cross_zone import CrossZonePolicy
 
 FEW_PEERS: Final = 5
 NEAR_PART: Final = 8
@@ -53,19 +53,19 @@ class Load:
         return min(max(FEW_PEERS, math.ceil(asked) + 1), places_max)
 
 
-class Places(NamedTuple):
+class KeptPeers(NamedTuple):
     near: int
     far: int
 
 
-def split(places: int, crossing: Crossing, near_peers: int, looking: int) -> Places:
+def split(places: int, crossing: CrossZonePolicy, near_peers: int, looking: int) -> KeptPeers:
     """Divide ``places`` between the own zone, which has ``near_peers`` usable peers, and the
     others. ``looking`` is the number of far peers that a download tries."""
     if not crossing.wants_far:
-        return Places(places, 0)
+        return KeptPeers(places, 0)
     near = places // 2 if crossing.rank else min(math.ceil(places / NEAR_PART), places - 1)
     far = places - min(near_peers, max(near, 0))
     if not crossing.imports and near_peers:
         far = min(far, max(looking, 1))
-        return Places(max(places - far, 1), far)
-    return Places(places - far, far)
+        return KeptPeers(max(places - far, 1), far)
+    return KeptPeers(places - far, far)

@@ -46,7 +46,7 @@ def connections_max(cores: int, peers: int) -> int:
     return min(total // max(peers, 1), PEER_CONNECTIONS_MAX)
 
 
-class Widening:
+class ParallelConnections:
     """Finds the best number of connections to one peer, never below ``least``, by trying more and
     measuring."""
 

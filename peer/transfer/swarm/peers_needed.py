@@ -15,7 +15,7 @@ from __future__ import annotations
 PIECES_PER_PEER = 4
 
 
-class Need:
+class PeersNeeded:
     """The number of peers that one download should use, up to ``peers_max``. It never falls."""
 
     def __init__(self, peers_max: int) -> None:

@@ -75,7 +75,7 @@ from collections.abc import Collection, Mapping
 from peer.content.pieces import PieceMap
 from peer.content.ranges import Ranges
 from peer.limits import DEFAULT_TUNING, Tuning
-from peer.transfer.swarm.cross_zone import Crossing, Mode
+from peer.transfer.swarm.cross_zone import CrossZonePolicy, Mode
 from peer.transfer.swarm.decisions import (
     LOOK_AGAIN_PIECES,
     LOOK_AGAIN_S,
@@ -118,7 +118,7 @@ MUCH_FASTER = 4
 """A peer that is over this many times as fast as a delivering peer need not wait for that one."""
 
 
-class Swarm(SwarmState):
+class PieceScheduler(SwarmState):
     """Decides from the state of one download what to request from each peer. All randomness comes
     from ``random_source``."""
 
@@ -128,9 +128,9 @@ class Swarm(SwarmState):
         *,
         sequential: bool = False,
         tuning: Tuning = DEFAULT_TUNING,
-        crossing: Crossing | None = None,
+        crossing: CrossZonePolicy | None = None,
     ) -> None:
-        super().__init__(crossing or Crossing())
+        super().__init__(crossing or CrossZonePolicy())
         self.tuning = tuning
         self._random = random_source
         self._sequential = sequential
@@ -337,7 +337,11 @@ class Swarm(SwarmState):
             bytes_max = block_bytes
         pieces_max = self.tuning.run_pieces_max
         asked = PickerPeer(
-            *(state.has, state.go_on_at, state.start_at, bytes_max, pieces_max),
+            state.has,
+            state.go_on_at,
+            state.start_at,
+            bytes_max,
+            pieces_max,
             in_crowd=self.in_crowd,
             takes_block=takes_block,
         )

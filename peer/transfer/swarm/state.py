@@ -12,7 +12,7 @@ from peer.content.pieces import PieceMap, Run
 from peer.content.ranges import Ranges
 from peer.limits import DEFAULT_TUNING
 from peer.transfer.swarm.availability import Availability
-from peer.transfer.swarm.cross_zone import Crossing, Mode, Situation
+from peer.transfer.swarm.cross_zone import CrossZonePolicy, Mode, Situation
 from peer.transfer.swarm.rates import PieceTime
 from peer.transfer.swarm.requests import OutstandingRequest, PeerState, missing_pieces
 from tracker_raft.errors import BadRequest
@@ -23,7 +23,7 @@ PREFERENCES_MAX = 8
 class SwarmState:
     """The state of one download, which the events that it reports keep up to date."""
 
-    def __init__(self, crossing: Crossing) -> None:
+    def __init__(self, crossing: CrossZonePolicy) -> None:
         self.crossing = crossing
         self._in_zone: Ranges | None = None
         """The pieces that connected peers of the own zone have, or None until that is needed."""

@@ -63,7 +63,10 @@ def running_agent(
         listening(str(socket)) as (place, listener),
         Peer(peer_id=peer_id, **options) as peer,
         HostAgent(
-            *(store, peer, peer.trackers, listener),
+            store,
+            peer,
+            peer.trackers,
+            listener,
             labels=labels,
             labels_file=labels_file,
             on_event=said.append,

@@ -26,7 +26,7 @@ from tracker_raft import Address, BadRequest, Cluster, Reply, TrackerClient, tes
 from tracker_raft.client.invitations import Invitation
 from tracker_raft.fleet.switch_settings import NameCommand
 from tracker_raft.identity.authority import Authority
-from tracker_raft.identity.join_token import JoinLine
+from tracker_raft.identity.join_token import JoinToken
 from tracker_raft.identity.tickets import _Own
 from tracker_raft.origins.protocol.operations import BindOrigin
 from tracker_raft.protocol.swarm import Invite
@@ -229,7 +229,7 @@ HOLDERS = [
     peer.Settings(on_switch=MARK, origins=(f"https://u:{MARK}@h/",)),
     NameCommand("m", MARK),
     Name("m", MARK),
-    JoinLine((HERE,), bytes(32), SECRET),
+    JoinToken((HERE,), bytes(32), SECRET),
     Authority(b"certificate", SECRET),
     _Own(SECRET, 1, 2),
     ShowTicket(bytes(32), SECRET),

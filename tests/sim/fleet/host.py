@@ -131,7 +131,11 @@ class Host:
             self.paths = PlacedPaths(self.store, lambda: CLUSTER)
             self.transfers = Transfers(self, scope)
             core = AgentCore(
-                *(scope, self.store, self.client, self.transfers, self.paths),
+                scope,
+                self.store,
+                self.client,
+                self.transfers,
+                self.paths,
                 peer_id=self.peer,
                 labels={"zone": self.zone},
                 host=self.peer,

@@ -18,7 +18,7 @@ from peer.fleet.store.store import ContentStore
 from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.client.trust.joining import join_cluster
 from tracker_raft.cluster.local import Cluster
-from tracker_raft.identity.join_token import JoinLine
+from tracker_raft.identity.join_token import JoinToken
 
 pytestmark = [pytest.mark.full, pytest.mark.usefixtures("own_machine")]
 
@@ -112,7 +112,7 @@ def test_an_agent_ends_when_its_key_is_revoked(site, monkeypatch, is_service, st
         systemd.bind(str(site.sockets / "notify"))
         monkeypatch.setenv("NOTIFY_SOCKET", systemd.getsockname())
     identity = site.directory / "gpu1"
-    join_cluster(JoinLine.parse(site.client.join_line("reader")), identity, "gpu1")
+    join_cluster(JoinToken.parse(site.client.join_line("reader")), identity, "gpu1")
     process, _ = site.agent("store", "--identity", identity)
     assert site.run("revoke", "gpu1")[0] == 0
     said = process.communicate(timeout=120)[1]

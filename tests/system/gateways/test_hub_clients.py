@@ -21,7 +21,7 @@ from peer import Peer
 from tracker_raft import TrackerClient
 from tracker_raft.client.trust.joining import join_cluster
 from tracker_raft.cluster.local import Cluster
-from tracker_raft.identity.join_token import JoinLine
+from tracker_raft.identity.join_token import JoinToken
 from tracker_raft.origins.protocol.placed_repos import repo_name
 
 pytestmark = pytest.mark.usefixtures("own_machine")
@@ -105,7 +105,7 @@ class Fleet:
         """Its HF_ENDPOINT."""
         identity = self.top / name / "identity"
         identity.parent.mkdir()
-        join_cluster(JoinLine.parse(self.client.join_line("reader")), identity, name)
+        join_cluster(JoinToken.parse(self.client.join_line("reader")), identity, name)
         socket = self.ends.enter_context(socket_directory()) / "agent"
         settings = {"P2P_IDENTITY": str(identity), "P2P_AGENT": str(socket)}
         place = "--store", self.top / name / "store", "--trackers", self.trackers

@@ -14,7 +14,7 @@ from tracker_raft.errors import NotFound
 from tracker_raft.fleet.cli.history import print_history
 from tracker_raft.fleet.protocol.agents import AgentReport
 from tracker_raft.fleet.protocol.copies import ready_mark
-from tracker_raft.identity.join_token import JoinLine
+from tracker_raft.identity.join_token import JoinToken
 from tracker_raft.origins.protocol.hashed_files import hashed_draft
 from tracker_raft.origins.protocol.image_names import image_meant
 from tracker_raft.origins.protocol.placed_repos import (
@@ -38,7 +38,7 @@ def world(tmp_path):
         cluster = ends.enter_context(Cluster.up(1, data_dir=tmp_path / "trackers"))
 
         def joined(name, line):
-            join_cluster(JoinLine.parse(line), tmp_path / name, name)
+            join_cluster(JoinToken.parse(line), tmp_path / name, name)
             return ends.enter_context(TrackerClient(cluster.endpoints, identity=tmp_path / name))
 
         yield ends.enter_context(TrackerClient(cluster.endpoints)), joined

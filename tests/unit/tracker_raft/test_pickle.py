@@ -96,7 +96,13 @@ MANIFEST = Manifest(
     Kind.TREE, 524288, (FileEntry("a/b", 5, True, ID),), ("c",), (Symlink("d", "a/b"),)
 )
 ORIGIN = tracker_raft.OriginState(
-    *("a", "https://h/a", ID, "", ID, 8, 0),
+    "a",
+    "https://h/a",
+    ID,
+    "",
+    ID,
+    8,
+    0,
     manifest_bytes=9,
     size=5,
     pieces=1,
@@ -163,8 +169,13 @@ VALUES: dict[str, Any] = {
     "Published": tracker_raft.Published(FILE, True, (1, 2)),
     "Reply": tracker_raft.Reply({"a": 1}, 1, 2, Address("h", 1), 1),
     "RequestedRole": tracker_raft.RequestedRole(
-        *("models", "ab" * 32, "ann", tracker_raft.NamespaceRole.OWNER, "please"),
-        *(tracker_raft.RequestState.OPEN, 1.5),
+        "models",
+        "ab" * 32,
+        "ann",
+        tracker_raft.NamespaceRole.OWNER,
+        "please",
+        tracker_raft.RequestState.OPEN,
+        1.5,
     ),
     "Quota": tracker_raft.Quota(1, 2, 3, 4),
     "QuotaUse": tracker_raft.QuotaUse(

@@ -127,8 +127,12 @@ class BackupDirectory:
             log.warning(
                 "%s has backups of different clusters: %s is of %s up to entry %d, the new one of "
                 "%s up to %d. None is removed; use another directory for this cluster",
-                *(self.path, other.name, other.cluster, other.index),
-                *(done.head.cluster, done.head.index),
+                self.path,
+                other.name,
+                other.cluster,
+                other.index,
+                done.head.cluster,
+                done.head.index,
             )
         for old in superfluous(stored, self._keep):
             (self.path / old.name).unlink()

@@ -57,10 +57,10 @@ from tracker_raft.support.net.local_users import is_own_user
 
 PUSH_S: Final = 1.0
 """Time between two documents on ``/events``, unless something happens."""
-FOLLOWERS_MAX: Final = 24
+VIEWERS_MAX: Final = 24
 """The most live pages that may be open on one tracker. Each holds a connection, and the other
 connections are for health checks and metrics."""
-USER_FOLLOWERS_MAX: Final = 16
+USER_VIEWERS_MAX: Final = 16
 """The most open live pages of readers and publishers. The rest is left to operators."""
 READ_S: Final = 1.0
 """The time limit of the read by which ``/readyz`` checks that clients can be served."""
@@ -208,9 +208,9 @@ class Site:
     def _lacks_room(self, user: Actor | None) -> str:
         """Return why no further live page may connect to this tracker, or empty text if one may."""
         users = sum(len(stream.listeners) for stream in self._user_streams.values())
-        if users + len(self._stream.listeners) >= FOLLOWERS_MAX:
-            return f"{FOLLOWERS_MAX} pages follow this tracker already; close one"
-        if user is not None and users >= USER_FOLLOWERS_MAX:
+        if users + len(self._stream.listeners) >= VIEWERS_MAX:
+            return f"{VIEWERS_MAX} pages follow this tracker already; close one"
+        if user is not None and users >= USER_VIEWERS_MAX:
             return f"{users} pages of readers and publishers follow this tracker already; close one"
         return ""
 

@@ -183,8 +183,19 @@ def _judged(head: dict[str, Any], fleet: FleetReport) -> dict[str, Any]:
 
 
 REPORTED: Final = (
-    *("software", "http", "term", "commit", "applied", "log_bytes", "free_bytes"),
-    *("late_ms", "sync_ms", "uptime_ms", "clients", "disk_full", "disk_hangs_ms"),
+    "software",
+    "http",
+    "term",
+    "commit",
+    "applied",
+    "log_bytes",
+    "free_bytes",
+    "late_ms",
+    "sync_ms",
+    "uptime_ms",
+    "clients",
+    "disk_full",
+    "disk_hangs_ms",
 )
 """Fields of a member that it reports itself."""
 

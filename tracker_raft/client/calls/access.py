@@ -15,7 +15,7 @@ from tracker_raft.client.references import check_prefix
 from tracker_raft.client.results import AuditedChange, KeyState, OpenJoinLine
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.errors import Unsupported
-from tracker_raft.identity.join_token import ADDRESSES_MAX, SECRET_BYTES, JoinLine, token_of
+from tracker_raft.identity.join_token import ADDRESSES_MAX, SECRET_BYTES, JoinToken, token_of
 from tracker_raft.identity.signer_trust import SignerTrust
 from tracker_raft.protocol.access import AddToken, Keys, RemoveToken, Revoke, Tokens
 from tracker_raft.protocol.audit import Audit
@@ -88,7 +88,7 @@ class AccessCalls(BaseClient):
         self.call(wanted, deadline_s=deadline_s)
         places = self._requester.rotation.addresses[:ADDRESSES_MAX]
         # Read last: the call may have brought new authorities.
-        return str(JoinLine(places, self.identity.authority, secret, choice))
+        return str(JoinToken(places, self.identity.authority, secret, choice))
 
     def open_join_lines(self, *, deadline_s: Duration | None = None) -> tuple[OpenJoinLine, ...]:
         """Return the join tokens that can still be used, without their secrets."""

@@ -23,7 +23,7 @@ from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest, Conflict, Forbidden, P2PError, Unavailable
 from tracker_raft.identity.credentials import der_of
-from tracker_raft.identity.join_token import SECRET_BYTES, JoinLine, token_of
+from tracker_raft.identity.join_token import SECRET_BYTES, JoinToken, token_of
 from tracker_raft.protocol.access import (
     AddToken,
     IdentityMode,
@@ -153,7 +153,7 @@ class IntroductionCalls(BaseClient):
             AddToken(token_of(secret), role, tracker.node, 1, LINE_MS),
             deadline_s=deadline.seconds,
         )
-        return str(JoinLine((host,), authority, secret))
+        return str(JoinToken((host,), authority, secret))
 
     def _obtain(self, tracker: _Tracker, line: str, deadline: Deadline) -> None:
         self._ask(tracker.address, ObtainIdentity(line), deadline, OBTAIN_S)

@@ -95,7 +95,9 @@ class PublisherCalls(WritingCalls, NamespaceCalls):
         stored = self.publisher_lists(namespace, deadline_s=end.rest())
         base = None
         if roots or not anew:
-            base = publisher_lists.base_of(pins.update(namespace), genuine(stored), clusters, own, roots)
+            base = publisher_lists.base_of(
+                pins.update(namespace), genuine(stored), clusters, own, roots
+            )
         if base is None:
             unsigned = Signature(0, cluster, b"", 0)
             before = PublisherList(namespace, unsigned, frozenset([own]), frozenset(), {})
@@ -112,7 +114,9 @@ class PublisherCalls(WritingCalls, NamespaceCalls):
         if not all(any(k.startswith(one) for k in among) for keys in given for one in keys):
             among += [one.key for one in self.namespace_members(namespace, deadline_s=end.rest())]
             among += self.unlisted_keys(namespace, deadline_s=end.rest())
-        change = ListChange(*([publisher_lists.whole_key(one, among) for one in keys] for keys in given))
+        change = ListChange(
+            *([publisher_lists.whole_key(one, among) for one in keys] for keys in given)
+        )
         stored_ms = stored[-1].time_ms if stored else 0
         keys = publisher_lists.changed(before, change, self._signed.unsigned(0).time_ms, cluster)
         new = self._signed.list_of(keys, before.version + 1, max(before.time_ms, stored_ms))

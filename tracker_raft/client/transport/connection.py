@@ -96,8 +96,15 @@ class _Request:
     """A request that has no reply yet."""
 
     __slots__ = (
-        *("end", "gate", "is_in_main", "is_patient", "is_reuse"),
-        *("number", "outcome", "traffic", "timer"),
+        "end",
+        "gate",
+        "is_in_main",
+        "is_patient",
+        "is_reuse",
+        "number",
+        "outcome",
+        "timer",
+        "traffic",
     )
 
     def __init__(

@@ -20,8 +20,13 @@ BULKY_BYTES: Final = 16 * 1024
 _LEASES: Final = frozenset({"report_agent", "renew", "renew_stage"})
 _STEADY: Final = frozenset({"assignments", "invitations"})
 _OF_AGENTS: Final = _STEADY | {
-    *("register_agent", "held_copies", "report_copies", "report_failures"),
-    *("turn", "report_switch", "report_running"),
+    "register_agent",
+    "held_copies",
+    "report_copies",
+    "report_failures",
+    "turn",
+    "report_switch",
+    "report_running",
 }
 _SMALL_READS: Final = frozenset(
     {"lookup", "peers", "next_versions", "check_push", "quota", "dropped", "held_copies"}

@@ -47,7 +47,7 @@ from tracker_raft.errors import (
 )
 from tracker_raft.identity import credentials, known_founding, signer_trust
 from tracker_raft.identity.credentials import Credentials, Trust
-from tracker_raft.identity.join_token import ADDRESSES_MAX, JoinLine
+from tracker_raft.identity.join_token import ADDRESSES_MAX, JoinToken
 from tracker_raft.identity.locking import locked
 from tracker_raft.identity.principal import AccessRole
 from tracker_raft.identity.protection import offer
@@ -84,7 +84,7 @@ class Joined(Enum):
 
 
 def ensure_joined(
-    line: JoinLine, directory: Path, name: str, deadline_s: float = JOIN_S
+    line: JoinToken, directory: Path, name: str, deadline_s: float = JOIN_S
 ) -> tuple[Credentials, Joined]:
     """Have a valid certificate of the token's cluster in ``directory``. Safe at every boot.
 
@@ -118,7 +118,7 @@ def ensure_joined(
         return join_cluster(line, directory, name, deadline_s=deadline_s), Joined.REPLACED
 
 
-def follow_line(line: JoinLine, own: Credentials) -> bool:
+def follow_line(line: JoinToken, own: Credentials) -> bool:
     """Save the addresses of ``line`` if none of them is known, and its cluster answers there. The
     trackers have moved then, and their members keep their keys. Returns whether it saved them."""
     saved = own.trackers()
@@ -132,7 +132,7 @@ def follow_line(line: JoinLine, own: Credentials) -> bool:
     return True
 
 
-def restore_key(line: JoinLine, own: Credentials, deadline_s: float = JOIN_S) -> Joined | None:
+def restore_key(line: JoinToken, own: Credentials, deadline_s: float = JOIN_S) -> Joined | None:
     """Get a new certificate for the key of ``own``, and use ``line`` only if that has lapsed.
     Returns None if the key may have been revoked. Raises as :func:`join_cluster`."""
     trackers = tuple(dict.fromkeys([*line.trackers, *own.trackers()]))
@@ -188,7 +188,7 @@ def _usable(directory: Path) -> Credentials | None:
 
 
 def join_cluster(
-    line: JoinLine,
+    line: JoinToken,
     directory: Path,
     name: str,
     *,
@@ -205,7 +205,7 @@ def join_cluster(
         return _enroll(line, directory, _next_key(directory), name, Deadline(deadline_s), tracker)
 
 
-def join_instead(line: JoinLine, directory: Path, name: str) -> tuple[Credentials, Joined]:
+def join_instead(line: JoinToken, directory: Path, name: str) -> tuple[Credentials, Joined]:
     """Join as :func:`join_cluster`, whichever founding the machine has known.
 
     Between two foundings with the same authorities, the key stays. The user may come back, and only
@@ -220,7 +220,7 @@ def join_instead(line: JoinLine, directory: Path, name: str) -> tuple[Credential
         return enroll(_next_key(directory)), Joined.NEW
 
 
-def _key_in_other_founding(line: JoinLine, directory: Path, deadline: Deadline) -> bytes | None:
+def _key_in_other_founding(line: JoinToken, directory: Path, deadline: Deadline) -> bytes | None:
     """Return the key in ``directory`` if it has the authority of ``line``, but not its founding."""
     try:
         own = _usable(directory)
@@ -247,7 +247,7 @@ def _next_key(directory: Path) -> bytes:
 
 
 def _enroll(
-    line: JoinLine,
+    line: JoinToken,
     directory: Path,
     key: bytes,
     name: str,
@@ -270,7 +270,7 @@ def _enroll(
 
 
 def _admit(
-    line: JoinLine, key: bytes, name: str, tracker: bool, deadline: Deadline
+    line: JoinToken, key: bytes, name: str, tracker: bool, deadline: Deadline
 ) -> tuple[dict[str, bytes], Reply, int]:
     """Use ``line`` for ``key``. Return the files of the new credentials, the reply, and the id of
     the cluster's founding."""
@@ -282,13 +282,13 @@ def _admit(
     return files, reply, founding
 
 
-def _call(line: JoinLine, operation: Operation, deadline: Deadline) -> tuple[Reply, int]:
+def _call(line: JoinToken, operation: Operation, deadline: Deadline) -> tuple[Reply, int]:
     """Send ``operation`` to the trackers of ``line``, without a certificate. Return the reply and
     the id of their founding."""
     config = ClientConfig()
     authority = _authority(line, deadline, config)
     requester = Requester(
-        *(line.trackers, config, random.Random(), time.monotonic), PinnedTls(authority)
+        line.trackers, config, random.Random(), time.monotonic, PinnedTls(authority)
     )
     try:
         return requester.call(operation, deadline), requester.founding.id
@@ -297,7 +297,7 @@ def _call(line: JoinLine, operation: Operation, deadline: Deadline) -> tuple[Rep
 
 
 def join_as_tracker(
-    line: JoinLine, directory: Path, node: str, deadline_s: float = JOIN_S
+    line: JoinToken, directory: Path, node: str, deadline_s: float = JOIN_S
 ) -> Credentials:
     """Join with ``line`` as tracker ``node``. Raises as :func:`join_cluster`, and
     :class:`LocalError` if the token names another one; then no credentials are kept."""
@@ -329,7 +329,7 @@ def _files_of(body: Mapping[str, Any], trackers: tuple[Address, ...]) -> dict[st
     return files
 
 
-def _authority(line: JoinLine, deadline: Deadline, config: ClientConfig) -> bytes:
+def _authority(line: JoinToken, deadline: Deadline, config: ClientConfig) -> bytes:
     """The DER certificate of the trackers' authority, from any tracker that has the one in the
     line."""
     said: dict[Address, str] = {}

@@ -15,7 +15,7 @@ from tracker_raft.client.trust.joining import (
 from tracker_raft.config import ID_RULE, NODE_ID
 from tracker_raft.errors import BadRequest, Conflict, LocalError
 from tracker_raft.identity.credentials import Credentials
-from tracker_raft.identity.join_token import JoinLine
+from tracker_raft.identity.join_token import JoinToken
 from tracker_raft.identity.own_clusters import own_name
 from tracker_raft.settings import joined_identity, record_joined
 from tracker_raft.support.arguments import checked
@@ -54,12 +54,12 @@ def join(line: str, *, name: str | None = None, replace: bool = False) -> Creden
     if name is not None and not NODE_ID.fullmatch(name):
         raise BadRequest(f"name {name!r}: expected {ID_RULE}")
     try:
-        return join_as_user(JoinLine.parse(line), name, replace)[0]
+        return join_as_user(JoinToken.parse(line), name, replace)[0]
     except Conflict as error:
         raise Conflict(error.message.replace("add --replace", "pass replace=True")) from None
 
 
-def join_as_user(line: JoinLine, name: str | None, replace: bool) -> tuple[Credentials, Joined]:
+def join_as_user(line: JoinToken, name: str | None, replace: bool) -> tuple[Credentials, Joined]:
     """Do the work of :func:`join`, and also return what was done."""
     place = joined_identity()
     if place is None:
@@ -77,7 +77,7 @@ def join_as_user(line: JoinLine, name: str | None, replace: bool) -> tuple[Crede
     return joined, how
 
 
-def _restored(line: JoinLine) -> tuple[Credentials, Joined] | None:
+def _restored(line: JoinToken) -> tuple[Credentials, Joined] | None:
     """Restore the identity in ``P2P_IDENTITY`` if it is not valid, as its commands advise."""
     named = os.environ.get("P2P_IDENTITY")
     given = Credentials.found(Path(named).expanduser()) if named else None

@@ -46,8 +46,11 @@ PRINTED = 100, 60
 """The columns and rows to assume when the output is not a terminal."""
 TROUBLE = RolloutState.FAILED, SwitchState.RETURNING, RolloutState.GONE
 MOVING = (
-    *(Standing.RESTARTING, SwitchState.SWITCHING),
-    *(RolloutState.FETCHING, SwitchState.QUEUED, RolloutState.WAITING),
+    Standing.RESTARTING,
+    SwitchState.SWITCHING,
+    RolloutState.FETCHING,
+    SwitchState.QUEUED,
+    RolloutState.WAITING,
 )
 ORDER: Sequence[str] = (*TROUBLE, *MOVING, RolloutState.HAS)
 """The order in which a rollout's hosts are listed by state. Those that need attention come

@@ -8,8 +8,8 @@ from typing import Any, Final, NamedTuple
 from tracker_raft.client.base import BaseClient
 from tracker_raft.client.decoding import decode_key, read_reply
 from tracker_raft.fleet.protocol.copies import CONTENTS_MAX, ReadRanks, ReadReasons
-from tracker_raft.protocol.fields import check_content, split_reference
 from tracker_raft.protocol.deletion_rules import Pressure, Rank, Reason, Worth, in_order, standing
+from tracker_raft.protocol.fields import check_content, split_reference
 from tracker_raft.support.output.hints import quoted_command
 from tracker_raft.support.output.units import first_few
 

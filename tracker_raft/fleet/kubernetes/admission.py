@@ -17,7 +17,7 @@ from tracker_raft.fleet.kubernetes.api import KubernetesApi, Secret
 from tracker_raft.fleet.kubernetes.decisions import EMPTY, TRACKERS_SECRET, FirstStart
 from tracker_raft.fleet.kubernetes.restoring import rules, volume
 from tracker_raft.identity.credentials import Credentials
-from tracker_raft.identity.join_token import JoinLine
+from tracker_raft.identity.join_token import JoinToken
 from tracker_raft.identity.locking import locked
 from tracker_raft.raft.startup.data_directory import cluster_in
 
@@ -31,7 +31,7 @@ def admit_tracker(
     directory: Path,
     *,
     takes_backups: bool = False,
-) -> JoinLine | None:
+) -> JoinToken | None:
     """Prepare the volume of tracker ``own``, and return the join line to start it with, or None if
     it starts without one.
 
@@ -76,7 +76,7 @@ def _first_start(
     trackers: Sequence[str],
     directory: Path,
     takes_backups: bool,
-) -> JoinLine | None:
+) -> JoinToken | None:
     """Admit a tracker whose volume is empty and gets no restore. Return its join line, or None if
     it bootstraps the cluster. Raises :class:`Unavailable` while it must wait."""
     if rules.RESTORER in secret.data:
@@ -100,7 +100,7 @@ def _first_start(
     )
 
 
-def _join_tracker(secret: Mapping[str, bytes], own: str, directory: Path) -> JoinLine:
+def _join_tracker(secret: Mapping[str, bytes], own: str, directory: Path) -> JoinToken:
     line = decisions.line_in(secret)
     if line is None:
         raise Unavailable(f"waiting for a valid join token in the Secret {TRACKERS_SECRET}")
@@ -125,7 +125,7 @@ def _why_not_admitted(own: str, members: bytes | None) -> str:
 
 
 def admit_node(
-    line: JoinLine, authorities: Collection[bytes], directory: Path, name: str
+    line: JoinToken, authorities: Collection[bytes], directory: Path, name: str
 ) -> Credentials:
     """Ensure that ``directory`` has a certificate of the join line's cluster. If it has a valid
     one, no tracker is contacted.
@@ -138,7 +138,7 @@ def admit_node(
 
 
 def _admit_node(
-    line: JoinLine, authorities: Collection[bytes], directory: Path, name: str
+    line: JoinToken, authorities: Collection[bytes], directory: Path, name: str
 ) -> Credentials:
     found = Credentials.found(directory)
     if found is None:

@@ -22,7 +22,7 @@ from typing import Final
 
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest
-from tracker_raft.identity.join_token import JoinLine
+from tracker_raft.identity.join_token import JoinToken
 from tracker_raft.identity.principal import AccessRole
 
 TRACKERS_SECRET: Final = "p2p-join"
@@ -58,10 +58,10 @@ class LineChange(Enum):
     END = auto()
 
 
-def line_in(secret: Mapping[str, bytes]) -> JoinLine | None:
+def line_in(secret: Mapping[str, bytes]) -> JoinToken | None:
     """The join line of a Secret; None if it has no valid one."""
     try:
-        return JoinLine.parse(secret.get(LINE, b"").decode(errors="replace"))
+        return JoinToken.parse(secret.get(LINE, b"").decode(errors="replace"))
     except BadRequest:
         return None
 
@@ -81,7 +81,7 @@ def first_start(own: str, trackers: Sequence[str], secret: Mapping[str, bytes]) 
 
 
 def line_change(
-    line: JoinLine | None, left_s: Mapping[bytes, float], authority: bytes, *, is_needed: bool
+    line: JoinToken | None, left_s: Mapping[bytes, float], authority: bytes, *, is_needed: bool
 ) -> LineChange:
     """Decide whether to keep, replace or end the join line of a Secret. ``left_s`` has the
     remaining time of each open line, by its id."""

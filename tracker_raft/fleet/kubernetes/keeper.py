@@ -31,7 +31,7 @@ from tracker_raft.fleet.kubernetes.decisions import LineChange
 from tracker_raft.fleet.kubernetes.restoring import rules
 from tracker_raft.identity import credentials, signer_trust
 from tracker_raft.identity.credentials import Credentials
-from tracker_raft.identity.join_token import JoinLine
+from tracker_raft.identity.join_token import JoinToken
 from tracker_raft.identity.principal import AccessRole
 from tracker_raft.origins import shared_layers
 from tracker_raft.support.system import init
@@ -153,7 +153,7 @@ class Keeper:
         client: TrackerClient,
         own: Credentials,
         secret: Secret,
-        make: Callable[[], JoinLine],
+        make: Callable[[], JoinToken],
         others: Mapping[str, bytes | None],
         *,
         is_needed: bool,
@@ -235,19 +235,19 @@ def _problem_of(job: Callable[[], None]) -> str:
 
 def _new_line(
     client: TrackerClient, role: AccessRole, uses: int, trackers: Sequence[Address]
-) -> JoinLine:
-    line = JoinLine.parse(client.join_line(role, uses=uses, valid_s=decisions.LINE_S))
+) -> JoinToken:
+    line = JoinToken.parse(client.join_line(role, uses=uses, valid_s=decisions.LINE_S))
     return replace(line, trackers=tuple(trackers))
 
 
-def _pass_on(client: TrackerClient, old: JoinLine, new: JoinLine) -> None:
+def _pass_on(client: TrackerClient, old: JoinToken, new: JoinToken) -> None:
     try:
         shared_layers.pass_on(client, old.token.hex(), new.token.hex())
     except (Forbidden, LimitReached) as error:  # nodes must still be able to join
         log.warning("nodes that join from now on will not share layers: %s", error)
 
 
-def _end(client: TrackerClient, line: JoinLine) -> None:
+def _end(client: TrackerClient, line: JoinToken) -> None:
     with suppress(NotFound):
         client.end_join_line(line.token)
     shared_layers.drop_if_unused(client, line.token.hex())

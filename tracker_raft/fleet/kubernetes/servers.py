@@ -70,7 +70,9 @@ class NodeServers:
             log.warning(
                 "cannot tell whether the Service %s/%s has a server on this node, so the command "
                 "runs; check agents.serverService: %s",
-                *(self._namespace, self._service, doubt),
+                self._namespace,
+                self._service,
+                doubt,
             )
         return Presence.UNKNOWN
 

@@ -15,8 +15,8 @@ from sortedcontainers import SortedDict, SortedList
 
 from tracker_raft.fleet.protocol.copies import KeepVersion
 from tracker_raft.fleet.protocol.staging import Stage
-from tracker_raft.machine.names.version_info import about_of
 from tracker_raft.machine.names.record import Version
+from tracker_raft.machine.names.version_info import about_of
 from tracker_raft.machine.snapshot import row_checks
 from tracker_raft.machine.snapshot.digest import Digest
 from tracker_raft.machine.snapshot.table import Row, Table, all_rows

@@ -21,7 +21,7 @@ class FleetTables:
         self.written_by = self._rollouts.written_by  # every write calls it
         self.agents: Sized = placements.agent_rows
         self.placed: Sized = self._rollouts.all
-        self.followers: Sequence[Sized] = placements.followers
+        self.dependents: Sequence[Sized] = placements.dependents
         self.by_name: Sequence[Sized] = pushes.by_name
 
     @property

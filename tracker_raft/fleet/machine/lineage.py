@@ -24,9 +24,9 @@ from collections.abc import Container, Iterator, Sequence
 from typing import Any, Final
 
 from tracker_raft.fleet.protocol.jobs import TAG_CONTENTS_MAX, Withdraw
-from tracker_raft.machine.names.version_info import descent_in, parent_in, with_descent, with_parent
 from tracker_raft.machine.names.descent import Descent, Maker
 from tracker_raft.machine.names.record import Version, VersionHistory
+from tracker_raft.machine.names.version_info import descent_in, parent_in, with_descent, with_parent
 
 GIVEN_UP_MAX: Final = 16
 """A version that more tags have given up loses its parent, so that it is given up by all."""

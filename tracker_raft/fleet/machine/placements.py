@@ -167,9 +167,9 @@ class PlacementTable(TimedPart):
         """The placements that now name another version, and whose agents are not yet marked as
         affected."""
         self.agent_rows = self._agents.all
-        self.followers = self._rows, self.copies.demands.all, pushed.overdue.to_review
+        self.dependents = self._rows, self.copies.demands.all, pushed.overdue.to_review
         """Without a row in one of these, only time and the fleet's operations cause work here."""
-        changes.named, changes.followers = self.names_changed, self.followers
+        changes.named, changes.dependents = self.names_changed, self.dependents
 
     # -- agents -----------------------------------------------------------------------------------
 

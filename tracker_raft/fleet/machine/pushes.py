@@ -43,11 +43,11 @@ from tracker_raft.fleet.protocol.staging import (
     unexpected,
 )
 from tracker_raft.machine.names import record as naming
-from tracker_raft.machine.names.version_info import about_of, meta_in, with_descent, with_parent
 from tracker_raft.machine.names.descent import Descent
 from tracker_raft.machine.names.history import ChangeHistory
 from tracker_raft.machine.names.record import Version, VersionHistory
 from tracker_raft.machine.names.registry import Registry
+from tracker_raft.machine.names.version_info import about_of, meta_in, with_descent, with_parent
 from tracker_raft.machine.part import TimedPart
 from tracker_raft.machine.snapshot.table import Table
 from tracker_raft.protocol.access import Actor
@@ -223,7 +223,12 @@ class PushTable(TimedPart):
         kept = present.kept if present and present.is_running else self._copies.asked(versioned)
         sharing = [one for one in (present.pushes if present else ()) if one != wanted.push]
         attempt = Attempt(
-            *(name, content, version, wanted.size, wanted.manifest_bytes, wanted.piece_bytes),
+            name,
+            content,
+            version,
+            wanted.size,
+            wanted.manifest_bytes,
+            wanted.piece_bytes,
             signature=wanted.signature,
             key=_key_of(actor),
             order=order,

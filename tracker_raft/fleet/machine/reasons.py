@@ -1,7 +1,7 @@
 """Lists the trackers' reasons why a host's copy of a version stays. Pure.
 
-:mod:`tracker_raft.protocol.deletion_rules` says what overrides each. Nothing here knows what wants a
-copy gone.
+:mod:`tracker_raft.protocol.deletion_rules` says what overrides each. Nothing here knows what wants
+a copy gone.
 """
 
 from __future__ import annotations

@@ -14,8 +14,8 @@ from tracker_raft.fleet.machine.rollouts import releases
 from tracker_raft.fleet.machine.rollouts.releases import COMPLETE, UNDONE, History, ReleaseRow
 from tracker_raft.fleet.machine.rollouts.rollout import Rollout
 from tracker_raft.fleet.machine.rollouts.rows import QUEUED, GoodRow, HostRow
-from tracker_raft.machine.names.version_info import meta_in
 from tracker_raft.machine.names.registry import Registry
+from tracker_raft.machine.names.version_info import meta_in
 
 if TYPE_CHECKING:
     from tracker_raft.machine.tables import Tables

@@ -72,7 +72,7 @@ class ReadReleases(Operation, frozen=True):
 
 @read("proof", role=READER)
 class ReadProof(Operation, frozen=True):
-    """Say what the rollout of a reference has proved, for a follower that takes no turns.
+    """Say what the rollout of a reference has proved, for a subscriber that takes no turns.
 
     Reply: ``{"at_once": int, "servers": int, "last_good": FileRecord}``, without the keys that are
     empty. The record has the signed statement that the reference named it.

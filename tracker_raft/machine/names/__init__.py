@@ -7,8 +7,8 @@
 * :mod:`.removed` remembers the numbers of removed names.
 * :mod:`.conditions` checks what a write requires of a name.
 * :mod:`.release_rules` is the interface of what pushes and rollouts add.
-* :mod:`.version_info` has the time, the publisher and the metadata of a version, and :mod:`.descent`
-  encodes what a push adds to that.
+* :mod:`.version_info` has the time, the publisher and the metadata of a version, and
+  :mod:`.descent` encodes what a push adds to that.
 * :mod:`.name_index` keeps the names sorted, and :mod:`.content_index` finds those of a content.
 * :mod:`.publishing` runs adjacent publishes of an entry together.
 * :mod:`.history` keeps the newest changes for watches.

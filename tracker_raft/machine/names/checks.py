@@ -9,8 +9,8 @@ from typing import Any
 import msgpack
 
 from tracker_raft.machine.access.accounts import ACCOUNT_BYTES
-from tracker_raft.machine.names.version_info import check_about, parent_in
 from tracker_raft.machine.names.record import UNSIGNED
+from tracker_raft.machine.names.version_info import check_about, parent_in
 from tracker_raft.machine.snapshot import row_checks
 from tracker_raft.protocol.fields import (
     CONTENT_ID_BYTES,

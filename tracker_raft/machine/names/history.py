@@ -32,9 +32,9 @@ import msgpack
 from tracker_raft.config import MachineLimits
 from tracker_raft.errors import Compacted
 from tracker_raft.machine.names import record as naming
-from tracker_raft.machine.names.version_info import about_of, shown
 from tracker_raft.machine.names.checks import check_change
 from tracker_raft.machine.names.record import UNSIGNED, Version
+from tracker_raft.machine.names.version_info import about_of, shown
 from tracker_raft.machine.part import StatePart
 from tracker_raft.machine.snapshot import row_checks
 from tracker_raft.machine.snapshot.digest import WAITING_MAX, Digest, Item
@@ -84,7 +84,7 @@ class ChangeHistory(StatePart):
         self._features = features
         self.named: Callable[[Iterable[str]], None] = lambda names: None
         """A callback that receives the names that each change affects."""
-        self.followers: Sequence[Sized] = ()
+        self.dependents: Sequence[Sized] = ()
         """The tables for which :attr:`named` is called. While they are empty, it is not."""
         self._kept_max = limits.changes_kept_max
         self._digest = digest
@@ -116,7 +116,7 @@ class ChangeHistory(StatePart):
         """
         self._bound_at = self.place[0]
         self._bound += zip(positions, names, packed, strict=True)
-        if any(self.followers):
+        if any(self.dependents):
             self.named(names)
 
     def note(self, name: str, before: Sequence[Version], after: Sequence[Version]) -> None:
@@ -132,7 +132,7 @@ class ChangeHistory(StatePart):
         elif after:
             left = {one.version: None for one in after}
             if not (gone := [one for one in before if one.version not in left]):
-                if any(self.followers):  # an older version was added, which no watch reports
+                if any(self.dependents):  # an older version was added, which no watch reports
                     self.named((name,))
                 return
             kind, version = VERSION_REMOVED, gone[0]
@@ -161,7 +161,7 @@ class ChangeHistory(StatePart):
         if self._bound:
             self._end_run()
         self._store((*self.place, name, self._packed(what, version, tag, others)), 1)
-        if any(self.followers):
+        if any(self.dependents):
             self.named((name,))
 
     def _packed(

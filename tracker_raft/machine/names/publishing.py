@@ -16,9 +16,9 @@ from typing import Any, Final
 from tracker_raft.errors import P2PError
 from tracker_raft.machine.access.audit import AuditTrail
 from tracker_raft.machine.applied import Outcome
-from tracker_raft.machine.names.version_info import abouts_of
 from tracker_raft.machine.names.record import NewName
 from tracker_raft.machine.names.registry import Registry
+from tracker_raft.machine.names.version_info import abouts_of
 from tracker_raft.machine.sessions import SessionTable
 from tracker_raft.protocol.entries import ROW, SIGNED_ROW, LoggedOperation
 from tracker_raft.protocol.files import Publish, is_plain, plain_contents, plain_names

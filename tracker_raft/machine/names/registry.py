@@ -40,7 +40,6 @@ from tracker_raft.machine.access.accounts import Account, AccountTable
 from tracker_raft.machine.access.namespaces import View
 from tracker_raft.machine.legacy import retention7
 from tracker_raft.machine.names import record as naming
-from tracker_raft.machine.names.version_info import About, about_of, add_to_wire
 from tracker_raft.machine.names.backed_up import BackedUp
 from tracker_raft.machine.names.checks import check_files
 from tracker_raft.machine.names.content_index import ContentIndex
@@ -61,6 +60,7 @@ from tracker_raft.machine.names.record import (
 from tracker_raft.machine.names.release_rules import ReleaseRules, StagedVersions
 from tracker_raft.machine.names.removed import RemovedNames
 from tracker_raft.machine.names.retention import DroppedContents, Uses, unretained, version_reasons
+from tracker_raft.machine.names.version_info import About, about_of, add_to_wire
 from tracker_raft.machine.part import StatePart
 from tracker_raft.machine.settings import ReplicatedSettings
 from tracker_raft.machine.snapshot.digest import Digest
@@ -70,11 +70,11 @@ from tracker_raft.machine.wide_dict import WideDict, any_in, get_each, set_each
 from tracker_raft.protocol.access import Actor
 from tracker_raft.protocol.batches import NewFile, PublishMany
 from tracker_raft.protocol.changes import TAGGED, UNTAGGED, Place
+from tracker_raft.protocol.deletion_rules import Pressure, Reason, standing
 from tracker_raft.protocol.fields import split_reference, split_version
 from tracker_raft.protocol.files import List, Publish, Remove
 from tracker_raft.protocol.name_patterns import NamePattern
 from tracker_raft.protocol.namespaces import namespace_of
-from tracker_raft.protocol.deletion_rules import Pressure, Reason, standing
 from tracker_raft.protocol.records import TAGS_MAX, FileRecord
 from tracker_raft.protocol.retention import TRIMMED_MAX, Tag, Untag
 from tracker_raft.protocol.signatures import are_for_first_versions, time_of

@@ -20,8 +20,8 @@ from tracker_raft.machine.snapshot import row_checks
 from tracker_raft.machine.snapshot.digest import Digest
 from tracker_raft.machine.snapshot.keyed import KeyedRows
 from tracker_raft.machine.snapshot.table import Row, Table
-from tracker_raft.protocol.fields import check_name
 from tracker_raft.protocol.deletion_rules import Reason
+from tracker_raft.protocol.fields import check_name
 
 DROPPED_MAX: Final = 16_384
 """The number of dropped contents that are remembered. Stores evict older ones for room."""

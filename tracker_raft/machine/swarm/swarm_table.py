@@ -96,7 +96,7 @@ class SwarmTable(TimedPart):
         self.on_seeder: Callable[[str, bytes], None] | None = None
         """A callback that receives a peer and a content when the peer begins or ceases to serve the
         whole content."""
-        self.followers: Sized = ()
+        self.dependents: Sized = ()
         """The rows for which :attr:`on_seeder` is called. Without any, it is not."""
         self._may_end = ENDED_MAX
         """The number of leases and memberships that the current entry may still end."""
@@ -271,7 +271,7 @@ class SwarmTable(TimedPart):
         self._digest.add("member", lease.peer, content, complete)
         if not complete:
             self._zones.began(lease.zone, lease.peer, content)
-        elif self.followers and self.on_seeder:
+        elif self.dependents and self.on_seeder:
             self.on_seeder(lease.peer, content)
 
     def _remove(self, lease: Lease, content: bytes) -> None:
@@ -284,7 +284,7 @@ class SwarmTable(TimedPart):
             del self._sizes[content]
         if not complete:
             self._zones.ended(lease.zone, lease.peer, content)
-        elif self.followers and self.on_seeder:
+        elif self.dependents and self.on_seeder:
             self.on_seeder(lease.peer, content)
 
     def _promote(self, lease: Lease, content: bytes) -> None:

@@ -2,7 +2,8 @@
 
 * :mod:`engine`: the library without its threads, sockets and pickle
 * :mod:`replication`: the part of its tick that a write needs
-* :mod:`patched_pysyncobj`: the engine's own instance of the library's module, which others do not see
+* :mod:`patched_pysyncobj`: the engine's own instance of the library's module, which others do not
+  see
 * :mod:`filters`: checks and corrects each message. Pure
 """
 

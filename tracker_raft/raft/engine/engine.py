@@ -24,8 +24,8 @@ from tracker_raft.config import RaftTiming
 from tracker_raft.errors import Unsupported
 from tracker_raft.protocol.wire import Message
 from tracker_raft.raft.engine import filters
-from tracker_raft.raft.engine.replication import LEADS, LogMotion
 from tracker_raft.raft.engine.patched_pysyncobj import syncobj
+from tracker_raft.raft.engine.replication import LEADS, Replication
 from tracker_raft.raft.log.journal import SegmentJournal
 from tracker_raft.raft.membership import configuration
 from tracker_raft.support.system import real_time as time
@@ -121,7 +121,7 @@ class _EngineTransport(Transport):  # type: ignore[misc]  # the library is untyp
 syncobj.monotonicTime = time.quick_monotonic
 
 
-class Engine(LogMotion):
+class Engine(Replication):
     """One node's instance of PySyncObj, which keeps the role and term, counts votes and replicates
     entries."""
 

@@ -34,7 +34,7 @@ LEADS: Final = 2
 """PySyncObj's number for the leader state."""
 
 
-class LogMotion(SyncObj):  # type: ignore[misc]  # the library is untyped
+class Replication(SyncObj):  # type: ignore[misc]  # the library is untyped
     """The part of the Raft engine that appends, sends, commits and applies entries without a full
     tick of PySyncObj."""
 

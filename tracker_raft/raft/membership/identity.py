@@ -122,7 +122,12 @@ class NodeHello(Struct, frozen=True):
         founding = check_int("founding", message.get("founding", 0), 0, INTEGER_MAX)
         history = message.get("history")
         return cls(
-            *(node, boot, endpoint, storage_id, members, probe),
+            node,
+            boot,
+            endpoint,
+            storage_id,
+            members,
+            probe,
             software=software,
             newest=newest,
             index=index,

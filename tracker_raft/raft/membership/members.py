@@ -420,7 +420,12 @@ class Membership:
         again = {(member.node, member.raft) for member in self._settled.configuration.members}
         gone = tuple(s for s in self._gone.values() if (s.node, s.raft) not in again)
         return AllowedNodes(
-            *(self._node, self._placed[-1], self._settled, shown, joining, gone),
+            self._node,
+            self._placed[-1],
+            self._settled,
+            shown,
+            joining,
+            gone,
             history=self.history,
             by_secret=self._by_secret,
         )

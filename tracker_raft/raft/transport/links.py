@@ -632,7 +632,10 @@ class TcpLinks:
                     "s. If they have new addresses too, none can find another: restart each one "
                     "that has --join with --member ID=HOST:PORT for every tracker, including "
                     "itself. 'p2p-cluster doctor' prints these options",
-                    *(own.raft, self.me.raft, ", ".join(self.others), now_s - self._alone_s),
+                    own.raft,
+                    self.me.raft,
+                    ", ".join(self.others),
+                    now_s - self._alone_s,
                 )
                 return
             log.warning(

@@ -24,9 +24,28 @@ SELECTING: Final = ("--trackers", "--data-dir", "--config", "--identity", "--sto
 """The options that select a cluster, an identity for it, or a store."""
 WITHOUT_TRACKERS: Final = frozenset(
     {
-        *("chaos", "completion", "demo", "down", "downloads", "help", "hf-cache", "join", "kill"),
-        *("logs", "node", "pause", "recover", "restart", "restore", "resume", "save-authorities"),
-        *("new-secret", "show-secret", "store", "up", "verify"),
+        "chaos",
+        "completion",
+        "demo",
+        "down",
+        "downloads",
+        "help",
+        "hf-cache",
+        "join",
+        "kill",
+        "logs",
+        "node",
+        "pause",
+        "recover",
+        "restart",
+        "restore",
+        "resume",
+        "save-authorities",
+        "new-secret",
+        "show-secret",
+        "store",
+        "up",
+        "verify",
     }
 )
 """The commands that lack ``--trackers``, or have a subcommand that does. All others take each

@@ -16,8 +16,12 @@ _HEADER: Final = struct.pack("<I", 2)
 _ENTRY: Final = struct.Struct("<HHI")
 _OWNER, _GROUP, _MASK, _OTHERS = 0x01, 0x04, 0x10, 0x20
 _REFUSED: Final = (
-    *(errno.EPERM, errno.EACCES, errno.EINVAL),
-    *(errno.EOPNOTSUPP, errno.ENOTSUP, errno.ENOSYS),
+    errno.EPERM,
+    errno.EACCES,
+    errno.EINVAL,
+    errno.EOPNOTSUPP,
+    errno.ENOTSUP,
+    errno.ENOSYS,
 )
 """``EINVAL`` stands for an id that this user namespace lacks."""
 

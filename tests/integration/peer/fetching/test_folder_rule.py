@@ -7,12 +7,12 @@ from edited_trees import LARGE, described, inodes, published
 from live_folders import NAME, lab_in
 
 from peer.files.deliveries import known_files
-from peer.files.partials import resume
-from peer.files.destination import Occupied
+from peer.files.deliveries.delivered_versions import WrittenVersions
 from peer.files.deliveries.ownership import Ownership
 from peer.files.deliveries.records import note_shared
+from peer.files.destination import Occupied
+from peer.files.partials import resume
 from peer.files.source.scan import scan
-from peer.files.deliveries.delivered_versions import WrittenVersions
 from peer.fleet.store.copying import copy_out
 from tracker_raft.errors import LocalError
 from tracker_raft.support.system import syscalls

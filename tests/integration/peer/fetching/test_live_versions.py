@@ -14,8 +14,8 @@ from waiting import LIMIT_S
 from peer import NoSource
 from peer.fetching import live_versions
 from peer.files.deliveries import merging
-from peer.files.destination import partials_at
 from peer.files.deliveries.records import record_directory
+from peer.files.destination import partials_at
 from tracker_raft.errors import LocalError
 from tracker_raft.support.system import syscalls
 

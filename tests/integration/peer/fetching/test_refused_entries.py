@@ -10,14 +10,13 @@ from destinations import ANN, BOB, as_user, download, needs_root, open_directory
 from edited_trees import LARGE, described, edited, inodes, published
 from live_folders import lab_in
 
-from peer.files import names
+from peer.files import names, volume
 from peer.files.deliveries import refusals
-from peer.files import volume
-from peer.files.destination import NoSpace, part_path
-from peer.files.live_fetch import Live, Room
-from peer.files.deliveries.ownership import Ownership
-from peer.files.partials.partial import Partial
 from peer.files.deliveries.delivered_versions import WrittenVersions
+from peer.files.deliveries.ownership import Ownership
+from peer.files.destination import NoSpace, part_path
+from peer.files.live_fetch import LiveFetch, Room
+from peer.files.partials.partial import Partial
 from peer.transfer.download.downloader import NoSource
 from tracker_raft.errors import LocalError
 
@@ -117,7 +116,7 @@ def test_of_two_names_that_are_one_the_older_keeps_its_bytes(lab, monkeypatch, t
 @needs_root
 def test_a_directory_that_cannot_be_written_gets_its_changes_later(monkeypatch):
     def bring(entries):
-        scanned, live = published(top / "source", entries), Live()
+        scanned, live = published(top / "source", entries), LiveFetch()
         with as_user(BOB):
             (written := WrittenVersions(copy)).load()
             download(scanned, copy, owned=Ownership(written, follows=True), live=live)

@@ -15,15 +15,14 @@ from waiting import LIMIT_S, wait_until
 
 from peer import Cancelled, NoSource, Peer
 from peer.fetching import moving_on
-from peer.files.partials import resume
-from peer.files.partials import outside_writes
+from peer.files.partials import outside_writes, resume
 from peer.files.partials.partial import is_held
 from peer.files.partials.piece_files import PieceFiles
 from peer.fleet.fetching.through_agent import AgentFetch
 from peer.following import catching_up, superseded
+from peer.sharing import settling, watcher
 from peer.transfer.download import arriving
 from peer.transfer.download.downloader import Download
-from peer.sharing import settling, watcher
 
 pytestmark = [pytest.mark.full, pytest.mark.tracker_cluster(nodes=1)]
 FILM = random.Random(1).randbytes(3 * 512 * 1024 + 1)

@@ -33,12 +33,12 @@ from peer.content.manifest import content_id
 from peer.fetching.left_partials import clear_left_partials
 from peer.files import failpoints
 from peer.files.deliveries.delivery import whole_file
+from peer.files.deliveries.keep_user_edits import finish_killed_merge
+from peer.files.deliveries.local_copy import LocalCopy
 from peer.files.destination import part_path
 from peer.files.final_name import give_name
-from peer.files.deliveries.keep_user_edits import finish_killed_merge
+from peer.files.live_fetch import LiveFetch
 from peer.files.partials.leftovers import remove_leftovers
-from peer.files.live_fetch import Live
-from peer.files.deliveries.local_copy import LocalCopy
 from peer.files.partials.partial import BeingFetched, is_held
 from peer.files.source.scan import scan
 from peer.fleet.store.store import ContentStore
@@ -120,14 +120,14 @@ def test_a_live_version_arrives_without_the_file_that_nobody_serves(folder, tmp_
     owned = subscriber(folder / "copy") if follows else None
     download(version(tmp_path, "one", "a/x", "a/y", "b/z"), folder / "copy", owned=owned)
     second = version(tmp_path, "two", "a/x", "a/y", "c/z")
-    options = {"update": True, "owned": owned, "live": (live := Live())}
+    options = {"update": True, "owned": owned, "live": (live := LiveFetch())}
     with closing(store_for(second, folder / "copy", **options)) as store:
         for span in second.manifest.pieces.spans(1, 2):
             store.put([span], memoryview(Path(second.sources[span.file].path).read_bytes()))
         store.finish()
     assert live.missing == {"a/x"}
     assert held(folder / "copy") == held(tmp_path / "two") | {"a/x": b"onea/x"}
-    download(second, folder / "copy", owned=owned, live=Live())
+    download(second, folder / "copy", owned=owned, live=LiveFetch())
     assert held(folder / "copy") == held(tmp_path / "two")
     assert os.listdir(folder) == ["copy"]  # noqa: PTH208
 

@@ -14,12 +14,11 @@ from peer_world import no_source
 from waiting import wait_until
 
 from peer import Peer
-from peer.files.source import hash_cache
-from peer.files.source import scan
 from peer.files.open_files import OpenFiles
 from peer.files.partials.partial import PartialChanged
-from peer.files.source.shared_files import SharedFiles
 from peer.files.partials.piece_files import PieceFiles
+from peer.files.source import hash_cache, scan
+from peer.files.source.shared_files import SharedFiles
 from peer.transfer.download import downloader
 from tracker_raft.errors import LocalError
 

@@ -89,7 +89,9 @@ def test_only_selected_files_are_shared(tmp_path):
 
 
 def test_a_dry_run_needs_no_tracker_and_reads_no_file(tmp_path, monkeypatch):
-    monkeypatch.setattr("peer.files.source.scan.read_exactly", lambda *_: pytest.fail("it was hashed"))
+    monkeypatch.setattr(
+        "peer.files.source.scan.read_exactly", lambda *_: pytest.fail("it was hashed")
+    )
     monkeypatch.setattr("peer.cli.share.make_peer", lambda *_, **__: pytest.fail("a peer"))
     line = ["share", str(make(tmp_path / "tree")), "--dry-run", "--include", "raw"]
     found = json.loads(CliRunner().invoke(main, [*line, "--json"]).output)

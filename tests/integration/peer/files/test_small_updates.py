@@ -23,10 +23,9 @@ from edited_trees import (
 from fake_client import FakeClient
 
 from peer import Peer
-from peer.files.deliveries import inventory
+from peer.files.deliveries import inventory, stamps
 from peer.files.partials import resume
 from peer.files.source import scan
-from peer.files.deliveries import stamps
 
 UPDATE = """
 import sys

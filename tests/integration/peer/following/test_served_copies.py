@@ -17,11 +17,10 @@ from waiting import wait_until
 import peer
 from peer.cli.follow import follow as command
 from peer.files.partials.partial import Partial
-from peer.following import follow
-from peer.following import name_lookups
-from peer.following.serve_policy import Offer
+from peer.following import follow, name_lookups
 from peer.following.options import FollowOptions
 from peer.following.replaced import ReplacedInPlace
+from peer.following.serve_policy import ServePolicy
 from peer.transfer.announce.service import SharingService
 from peer.transfer.download.downloader import DownloadOptions
 from peer.transfer.download.request import FetchRequest
@@ -139,7 +138,7 @@ def test_a_version_stays_known_and_sends_nothing_between_its_download_and_its_se
     share, bob, copy, monkeypatch, seed
 ):
     """A peer that finds it unknown does not ask again, and the download may meet an edit."""
-    content, found, arrived = share().record.content, [], Offer.arrived
+    content, found, arrived = share().record.content, [], ServePolicy.arrived
 
     def asked(*arguments, **options):
         seeder = bob.fetcher.sources.service.start().seeder
@@ -148,7 +147,7 @@ def test_a_version_stays_known_and_sends_nothing_between_its_download_and_its_se
             seeder.announcements.find(content).require([])
         arrived(*arguments, **options)
 
-    monkeypatch.setattr(Offer, "arrived", asked)
+    monkeypatch.setattr(ServePolicy, "arrived", asked)
     with followed(bob, copy, seed=seed):
         wait_listed(bob, content, complete=True)
     assert found == [0]
@@ -204,7 +203,7 @@ def test_a_refusal_ends_even_a_seed(share, bob, copy, monkeypatch):
     share()
     with closing(follow("m", copy, peer=bob, client=bob.client, seed=True)) as versions:
         first = next(versions)
-        monkeypatch.setattr("peer.following.name_lookups.Looks.wait", refuse)
+        monkeypatch.setattr("peer.following.name_lookups.NameLookups.wait", refuse)
         with pytest.raises(Forbidden):
             next(versions)
     assert not first.is_serving
@@ -223,7 +222,7 @@ def test_an_iterator_serves_only_with_seed_and_until_its_result_is_closed(share,
     share()
     with bob.follow("m", copy) as versions:
         assert not next(versions).is_serving
-        assert "follower-serve" not in str(threading.enumerate())
+        assert "subscriber-serve" not in str(threading.enumerate())
     with bob.follow("m", copy, seed=True) as versions:
         first = next(versions)
         share(FILES | {"top": "new"})

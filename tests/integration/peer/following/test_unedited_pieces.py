@@ -12,11 +12,11 @@ from store_driver import PIECE
 from waiting import wait_until
 
 from peer.files.deliveries.inventory import Inventory
+from peer.files.deliveries.stamps import file_clock_after, file_clock_ns
 from peer.files.open_files import OpenFiles
 from peer.files.source.scan import scan
-from peer.files.deliveries.stamps import file_clock_after, file_clock_ns
 from peer.following import intact_pieces
-from peer.following.intact_pieces import Unedited
+from peer.following.intact_pieces import IntactPieces
 from peer.tasks import path_events
 from tracker_raft.errors import Unavailable
 
@@ -30,7 +30,7 @@ def top(tmp_path):
 @pytest.fixture
 def files(top, monkeypatch):
     monkeypatch.setattr(intact_pieces, "AGAIN_BYTES_S", math.inf)
-    with closing(OpenFiles(8)) as opened, closing(Unedited(top, opened, lambda: None)) as one:
+    with closing(OpenFiles(8)) as opened, closing(IntactPieces(top, opened, lambda: None)) as one:
         yield one
 
 
@@ -153,7 +153,10 @@ def test_a_file_that_keeps_changing_rests_between_two_hashings(files, top, hashe
 
 
 def test_a_single_file_is_followed_too(top):
-    with closing(OpenFiles(8)) as opened, closing(Unedited(top / "large", opened, list)) as files:
+    with (
+        closing(OpenFiles(8)) as opened,
+        closing(IntactPieces(top / "large", opened, list)) as files,
+    ):
         files.turn_to(manifest_of(top / "large"))
         assert lost(files) == set()
         os.truncate(top / "large", 2 * PIECE + 1)

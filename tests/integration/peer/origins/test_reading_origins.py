@@ -18,8 +18,8 @@ from origins.origin_world import NAME, World, quick_world
 from waiting import wait_until
 
 from peer import Cancelled, Download, Peer
-from peer.files.source.scan import scan
 from peer.files.partials.piece_files import PieceFiles
+from peer.files.source.scan import scan
 from peer.fleet.agent.bound import AT_ONCE_MAX, BoundNames
 from peer.fleet.store.store import ContentStore
 from peer.origins import draft, fetching, opening, work

@@ -14,9 +14,9 @@ from waiting import LIMIT_S, wait_until
 import peer
 from peer.files.source import hash_cache
 from peer.files.source.changing_files import ChangingFiles
-from peer.tasks import path_events
 from peer.sharing import settling, versions, watcher
 from peer.sharing.tree import Tree
+from peer.tasks import path_events
 from tracker_raft.errors import Busy, Unavailable
 from tracker_raft.support.system import syscalls
 from tracker_raft.support.system.inotify import Inotify

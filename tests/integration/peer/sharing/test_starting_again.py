@@ -12,9 +12,7 @@ import peer
 from peer.cli.share import share
 from peer.cli.uninstalling import layouts
 from peer.files.source import hash_cache
-from peer.sharing import version_publisher
-from peer.sharing import records
-from peer.sharing import settling
+from peer.sharing import records, settling, version_publisher
 from tracker_raft import Conflict, OutcomeUnknown
 from tracker_raft.testing import placeholder
 

@@ -11,18 +11,17 @@ import pytest
 from further_cases import extended
 from reports import all_reported
 
-from peer.files.source import hash_cache
-from peer.files.source import scan
+from peer.files.source import hash_cache, scan
 from peer.files.source.exclusions import Exclusions
 from peer.files.source.listing import walk
 from peer.files.source.selection import Selection
-from peer.tasks import path_events
-from peer.tasks.directory_watch import DirectoryWatch
 from peer.sharing import hashes
 from peer.sharing.hashes import Hashes
 from peer.sharing.known_disks import KnownDisks
 from peer.sharing.settling import entries_of
 from peer.sharing.tree import Tree
+from peer.tasks import path_events
+from peer.tasks.directory_watch import DirectoryWatch
 from tracker_raft.config import MIB
 from tracker_raft.errors import P2PError
 from tracker_raft.support.system import inotify

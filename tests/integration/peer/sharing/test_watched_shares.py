@@ -10,9 +10,7 @@ import pytest
 from waiting import LIMIT_S, wait_until
 
 import peer
-from peer.sharing import version_publisher
-from peer.sharing import settling
-from peer.sharing import watcher
+from peer.sharing import settling, version_publisher, watcher
 from tracker_raft import BadRequest, Conflict, OutcomeUnknown, TrackerClient
 from tracker_raft.support.system.inotify import Inotify
 from tracker_raft.testing import kill, placeholder
@@ -165,11 +163,11 @@ def test_it_ends_when_another_takes_the_name_just_before_its_write(
 ):
     def late(name, *arguments):
         check(name, *arguments)
-        monkeypatch.setattr(version_publisher.OwnName, "check", check)
+        monkeypatch.setattr(version_publisher.VersionPublisher, "check", check)
         other(ann.client)
 
-    check, ended = version_publisher.OwnName.check, SimpleQueue()
-    monkeypatch.setattr(version_publisher.OwnName, "check", late)
+    check, ended = version_publisher.VersionPublisher.check, SimpleQueue()
+    monkeypatch.setattr(version_publisher.VersionPublisher, "check", late)
     shared = ann.share(docs, watch=True, on_withdrawn=ended.put)
     save(docs / "sub/report", "a text of 18 bytes")
     assert reason in ended.get(timeout=LIMIT_S)

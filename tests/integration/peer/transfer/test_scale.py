@@ -15,8 +15,8 @@ import pytest
 from peer_world import World, world_in
 
 from peer.content.manifest import FileEntry, Kind, Manifest, decode
-from peer.files.source.scan import scan
 from peer.files.partials.piece_files import PieceFiles
+from peer.files.source.scan import scan
 from peer.transfer.upload.connection import UploadConnection
 
 MIB = 1024 * 1024

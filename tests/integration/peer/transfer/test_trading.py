@@ -27,8 +27,8 @@ from waiting import LIMIT_S, wait_until
 from peer.content.manifest import content_id
 from peer.content.pieces import Run, Span
 from peer.content.ranges import Ranges
-from peer.files.source.scan import scan
 from peer.files.partials.piece_files import PieceFiles
+from peer.files.source.scan import scan
 from peer.limits import DEFAULT_TUNING, PEER_PROTOCOL_VERSION
 from peer.support import throttle
 from peer.transfer.announce.lease import PeerLease
@@ -39,7 +39,7 @@ from peer.transfer.protocol import messages
 from peer.transfer.protocol.channel import Channel
 from peer.transfer.protocol.connection import Lost
 from peer.transfer.protocol.messages import Answered, Cancel, GetPieces, Have, Hello, Pass
-from peer.transfer.swarm.scheduler import Swarm
+from peer.transfer.swarm.scheduler import PieceScheduler
 from peer.transfer.upload import connection as upload
 from peer.transfer.upload import seeder as seeder_module
 from peer.transfer.upload.bans import BAN_S, BREACHES_MAX, SOURCES_MAX, WINDOW_S, Bans
@@ -603,17 +603,17 @@ def test_a_crowd_takes_turns(world: World, monkeypatch: pytest.MonkeyPatch) -> N
     fix_uplink(monkeypatch, runs=1, late_s=0.2)
     monkeypatch.setattr(Channel, "stays_here", False)
     waits: list[str] = []
-    queued = Swarm.queued
+    queued = PieceScheduler.queued
 
-    def note(self: Swarm, peer: str, run: Run) -> None:
+    def note(self: PieceScheduler, peer: str, run: Run) -> None:
         waits.append(peer)
         queued(self, peer, run)
 
-    monkeypatch.setattr(Swarm, "queued", note)
+    monkeypatch.setattr(PieceScheduler, "queued", note)
     path = world.random_file(256)
     content = world.seed(path, "seeder")
     # The first turn neither ends nor runs out before somebody had to wait.
-    monkeypatch.setattr(Swarm, "in_crowd", True)
+    monkeypatch.setattr(PieceScheduler, "in_crowd", True)
     seeder, now_s = world.seeders["seeder"], time.monotonic()
     ask, shared = seeder._send_queue.ask, seeder.announcements.find(content)
     read = shared.read
@@ -649,7 +649,7 @@ def test_a_turn_is_not_waited_for_after_its_connection_has_ended(
     fix_uplink(monkeypatch, runs=1, late_s=3600.0)
     tune(monkeypatch, idle_close_s=3600.0)
     monkeypatch.setattr(Channel, "stays_here", False)
-    monkeypatch.setattr(Swarm, "in_crowd", True)
+    monkeypatch.setattr(PieceScheduler, "in_crowd", True)
     content = world.seed(world.random_file(1))
     seeder, download = world.seeders["seeder"], world.download(content)
     connections = download._connections._threads

@@ -23,9 +23,9 @@ from waiting import wait_until
 from peer.content.manifest import Manifest
 from peer.content.pieces import Span
 from peer.content.ranges import Ranges
+from peer.files.partials.piece_files import PieceFiles
 from peer.files.source.scan import scan
 from peer.files.source.shared_files import SharedFiles
-from peer.files.partials.piece_files import PieceFiles
 from peer.progress import Progress
 from peer.support.boundary import BOUNDARY
 from peer.transfer.download import downloader

@@ -27,7 +27,7 @@ from tracker_raft.errors import P2PError
 from tracker_raft.identity import credentials
 from tracker_raft.identity.authority import Authority
 from tracker_raft.identity.credentials import Credentials, Trust, read
-from tracker_raft.identity.join_token import JoinLine
+from tracker_raft.identity.join_token import JoinToken
 from tracker_raft.identity.principal import AccessRole
 from tracker_raft.protocol.signatures import Signature
 from tracker_raft.settings import PieceEncryption
@@ -50,7 +50,7 @@ def test_a_local_cluster_is_reached_after_another_operator_replaced_its_authorit
     cluster, tmp_path
 ):
     with operator(cluster) as boss:
-        other = join_cluster(JoinLine.parse(boss.join_line("operator")), tmp_path / "bob", "bob")
+        other = join_cluster(JoinToken.parse(boss.join_line("operator")), tmp_path / "bob", "bob")
     with patient_client(cluster.endpoints, identity=other) as bob:
         state = bob.rotate_authorities(RotateMode.NOW, deadline_s=WAIT_S)
     assert cluster.leader(deadline_s=WAIT_S) in cluster.nodes
@@ -64,7 +64,7 @@ def test_clients_and_join_lines_go_on_through_a_replacement(
     """Broken: after 'rotate-ca' everybody has to join again, a line in a mail is void for no
     reason, or a tracker that is started with its old line does not start."""
     with operator(cluster) as boss:
-        line = JoinLine.parse(boss.join_line(AccessRole.PUBLISHER, uses=9))
+        line = JoinToken.parse(boss.join_line(AccessRole.PUBLISHER, uses=9))
         ann, bob = (join_cluster(line, tmp_path / name, name) for name in ("ann", "bob"))
         with patient_client(cluster.endpoints, identity=ann) as client:
             client.list()
@@ -107,9 +107,9 @@ def test_a_slow_caller_gets_the_state_after_the_replacement(monkeypatch) -> None
 def test_a_host_that_was_off_joins_with_a_line_of_the_new_authority(tmp_path: Path) -> None:
     """Broken: its service never starts, because the line seems to be of another cluster."""
     with Cluster.up(1, secure=True, deadline_s=WAIT_S) as cluster, operator(cluster) as boss:
-        ann = join_cluster(JoinLine.parse(boss.join_line()), tmp_path / "ann", "ann")
+        ann = join_cluster(JoinToken.parse(boss.join_line()), tmp_path / "ann", "ann")
         boss.rotate_authorities(RotateMode.NOW, deadline_s=WAIT_S)
-        line = JoinLine.parse(boss.join_line())
+        line = JoinToken.parse(boss.join_line())
         again, how = ensure_joined(line, ann.directory, "ann")
         assert (how, again.principal) == (Joined.RENEWED, ann.principal)
         assert again.authority == line.authority
@@ -124,7 +124,7 @@ def test_signatures_hold_through_a_replacement(cluster: Cluster, tmp_path: Path)
     no longer be fetched."""
     numbers = {"size": 1, "manifest_bytes": 1, "piece_bytes": 1 << 14}
     with operator(cluster) as boss:
-        line = JoinLine.parse(boss.join_line(AccessRole.PUBLISHER))
+        line = JoinToken.parse(boss.join_line(AccessRole.PUBLISHER))
         ann = join_cluster(line, tmp_path / "ann", "ann")
         early = Verification(ann, None)
         with patient_client(cluster.endpoints, identity=ann) as client:
@@ -134,7 +134,7 @@ def test_signatures_hold_through_a_replacement(cluster: Cluster, tmp_path: Path)
             boss.rotate_authorities(RotateMode.FINISH, deadline_s=WAIT_S)
             client.list()
             client.publish("a", content=b"a" * 32, replace=True, **numbers)
-            line = JoinLine.parse(boss.join_line(AccessRole.READER))
+            line = JoinToken.parse(boss.join_line(AccessRole.READER))
             late = Verification(join_cluster(line, tmp_path / "late", "late"), None)
             for verification in (early, late):
                 for asked in ("a", "a@v1"):
@@ -189,10 +189,10 @@ def test_a_removed_tracker_is_left_with_nothing(cluster: Cluster, tmp_path: Path
         wait_until(
             lambda: removed in {one.name for one in boss.certificates()}, "the log knows its key"
         )
-        ann = join_cluster(JoinLine.parse(boss.join_line("publisher")), tmp_path / "ann", "ann")
+        ann = join_cluster(JoinToken.parse(boss.join_line("publisher")), tmp_path / "ann", "ann")
         stolen = tmp_path / "stolen"
         shutil.copytree(cluster.data_dir / removed / credentials.DIRECTORY, stolen)
-        own, line = Credentials(stolen), JoinLine.parse(boss.join_line(AccessRole.OPERATOR))
+        own, line = Credentials(stolen), JoinToken.parse(boss.join_line(AccessRole.OPERATOR))
         forger = Authorities(tmp_path / "forged")
         forger.trackers, forger.clients = (
             Authority(read(stolen / trust), read(stolen / trust.key_name)) for trust in Trust

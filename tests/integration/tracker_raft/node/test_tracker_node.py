@@ -27,7 +27,7 @@ from tracker_raft import (
     Unsupported,
 )
 from tracker_raft.cluster.single_trackers import own_trackers
-from tracker_raft.identity.join_token import JoinLine
+from tracker_raft.identity.join_token import JoinToken
 from tracker_raft.node import tracker as composition
 from tracker_raft.settings import last_recorded
 from tracker_raft.testing import placeholder
@@ -223,7 +223,7 @@ def test_it_starts_again_although_it_cannot_save_the_addresses(make, monkeypatch
 def test_a_line_has_the_advertised_address_alone(make):
     with make(secure=True, advertise=(public := address())) as node:
         node.client.close()
-        assert [*map(str, JoinLine.parse(node.invite()).trackers)] == [public]
+        assert [*map(str, JoinToken.parse(node.invite()).trackers)] == [public]
 
 
 def test_it_works_under_asyncio_and_a_cancelled_wait_leaves_it_running(make):

@@ -8,12 +8,12 @@ import pytest
 from destinations import download
 
 from peer.content.file_filter import compile_patterns, spelled_by
+from peer.files.deliveries.delivered_versions import WrittenVersions
+from peer.files.deliveries.ownership import Ownership
 from peer.files.source.listing import walk
 from peer.files.source.mistakes import MistypedExclusion
-from peer.files.deliveries.ownership import Ownership
 from peer.files.source.scan import scan
 from peer.files.source.selection import Selection
-from peer.files.deliveries.delivered_versions import WrittenVersions
 
 FORMS = "NFC", "NFD"
 each_pair = pytest.mark.parametrize(("typed", "stored"), [*itertools.product(FORMS, FORMS)])

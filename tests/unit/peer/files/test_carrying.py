@@ -10,8 +10,7 @@ from copy import replace
 import pytest
 
 from peer.content.manifest import FileEntry, Kind, Manifest
-from peer.files.partials import resume
-from peer.files.partials import outside_writes
+from peer.files.partials import outside_writes, resume
 from peer.files.partials.leftovers import Relay
 from peer.files.partials.partial import PartialChanged
 from peer.files.partials.piece_files import PieceFiles

@@ -20,6 +20,7 @@ from store_driver import PIECE, fill, listing, make_tree, store_for
 
 from peer.content.manifest import FileEntry, Kind, Manifest, content_id
 from peer.files import final_name, mounts, names, removal
+from peer.files.deliveries.swapping import swap
 from peer.files.destination import (
     check_destination,
     part_path,
@@ -27,9 +28,8 @@ from peer.files.destination import (
 )
 from peer.files.final_name import give_name
 from peer.files.names import check_names, look_alikes
-from peer.files.source.scan import Scanned, scan
 from peer.files.partials.piece_files import PieceFiles
-from peer.files.deliveries.swapping import swap
+from peer.files.source.scan import Scanned, scan
 from tracker_raft.errors import LocalError
 from tracker_raft.support.system import syscalls
 

@@ -17,8 +17,7 @@ from peer_world import count_reads
 from waiting import wait_until
 
 from peer.content.manifest import Manifest
-from peer.files.source import hash_cache
-from peer.files.source import scan
+from peer.files.source import hash_cache, scan
 from peer.files.source.hash_cache import HashCache, is_settled, stamps_of
 from tracker_raft.errors import LocalError
 

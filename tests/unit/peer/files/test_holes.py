@@ -9,13 +9,13 @@ from pathlib import Path
 import pytest
 
 from peer.content.manifest import content_id
+from peer.files.deliveries.inventory import Inventory
+from peer.files.holes import ZeroPieces, write_sparse, zero_hash
+from peer.files.partials.piece_files import PieceFiles
+from peer.files.partials.resume import pieces_below
 from peer.files.source import scan as scan_module
 from peer.files.source.hash_cache import stamps_of
-from peer.files.holes import ZeroPieces, write_sparse, zero_hash
-from peer.files.deliveries.inventory import Inventory
-from peer.files.partials.resume import pieces_below
 from peer.files.source.scan import Scanned, scan
-from peer.files.partials.piece_files import PieceFiles
 
 PIECE = 16 * 1024
 

@@ -12,8 +12,8 @@ import pytest
 from store_driver import PIECE, fill, listing, make_tree, store_for
 from waiting import wait_until
 
-from peer.files.partials import piece_files as store_module
 from peer.files.partials import outside_writes
+from peer.files.partials import piece_files as store_module
 from peer.files.partials.partial import PartialChanged
 from peer.files.source.scan import scan
 from tracker_raft.support.system.write_watch import WriteWatch
@@ -45,7 +45,9 @@ def test_an_update_removes_a_read_only_tree(home, monkeypatch, mode, mounted):
     for directory in ("deep/er", "deep"):
         (copy / directory).chmod(mode)
     if mounted:
-        monkeypatch.setattr("peer.files.deliveries.rename_plan.is_filled", lambda path: path == copy)
+        monkeypatch.setattr(
+            "peer.files.deliveries.rename_plan.is_filled", lambda path: path == copy
+        )
     else:
         copy.chmod(0o555)
     store = store_for(scanned, copy, update=True)

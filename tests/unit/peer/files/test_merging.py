@@ -7,10 +7,10 @@ import pytest
 
 from peer.content.manifest import content_id
 from peer.files import failpoints, final_name
-from peer.files.deliveries.ownership import Ownership
-from peer.files.source.scan import scan
-from peer.files.partials.piece_files import PieceFiles
 from peer.files.deliveries.delivered_versions import WrittenVersions
+from peer.files.deliveries.ownership import Ownership
+from peer.files.partials.piece_files import PieceFiles
+from peer.files.source.scan import scan
 from peer.fleet.store.copying import copy_out
 from tracker_raft.errors import LocalError
 

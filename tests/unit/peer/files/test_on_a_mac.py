@@ -13,11 +13,11 @@ from types import SimpleNamespace
 import psutil
 import pytest
 
-from peer.files.partials import locking
 from peer.files import mounts
+from peer.files.deliveries.swapping import swap
 from peer.files.destination import check_destination
 from peer.files.final_name import move_to_new
-from peer.files.deliveries.swapping import swap
+from peer.files.partials import locking
 from peer.files.volume import exchanges_names
 from tracker_raft.errors import LocalError
 from tracker_raft.support.system import file_systems, inotify, syscalls

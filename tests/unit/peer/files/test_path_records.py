@@ -6,8 +6,13 @@ import pytest
 from edited_trees import published
 
 from peer.files.deliveries import records
-from peer.files.deliveries.records import note_destination, note_shared, record_directory, was_shared
 from peer.files.deliveries.delivered_versions import WrittenVersions
+from peer.files.deliveries.records import (
+    note_destination,
+    note_shared,
+    record_directory,
+    was_shared,
+)
 
 
 @pytest.fixture(autouse=True)

@@ -33,15 +33,12 @@ from waiting import LIMIT_S
 
 from peer.content.file_filter import patterns_of
 from peer.files import failpoints
-from peer.files.deliveries import inventory
-from peer.files.deliveries import known_files
-from peer.files.partials import resume
-from peer.files.deliveries import stamps
-from peer.files.deliveries import delivery_lock
-from peer.files.destination import NoSpace
-from peer.files.deliveries.ownership import Ownership
-from peer.files.partials.partial import PartialChanged
+from peer.files.deliveries import delivery_lock, inventory, known_files, stamps
 from peer.files.deliveries.delivered_versions import WrittenVersions
+from peer.files.deliveries.ownership import Ownership
+from peer.files.destination import NoSpace
+from peer.files.partials import resume
+from peer.files.partials.partial import PartialChanged
 from tracker_raft.errors import Damaged
 from tracker_raft.support.system import locks, syscalls
 

@@ -5,8 +5,7 @@ import sys
 
 import pytest
 
-from peer.files.source import hash_cache
-from peer.files.source import writers
+from peer.files.source import hash_cache, writers
 from peer.files.source.changes import change_since
 from peer.files.source.listing import walk
 from peer.files.source.scan import hashed

@@ -8,9 +8,9 @@ from collections import Counter
 import pytest
 from waiting import wait_until
 
+from peer.files.open_files import OpenFiles
 from peer.files.source import scan
 from peer.files.source.offered import list_path
-from peer.files.open_files import OpenFiles
 from peer.files.source.selection import Selection
 from peer.files.source.shared_files import SharedFiles
 from peer.tasks import Scope

@@ -4,12 +4,12 @@ import pytest
 
 from tracker_raft.errors import BadRequest, Forbidden
 from tracker_raft.identity import rights
-from tracker_raft.identity.join_token import JoinLine
+from tracker_raft.identity.join_token import JoinToken
 from tracker_raft.identity.principal import AccessRole, Principal
 from tracker_raft.protocol.operation_list import BY_NAME
 
 KEY = "ab" * 32
-LINE = JoinLine.parse(f"p2p+join://10.0.0.1:7000,[::1]:7000/{'A' * 43}/{'B' * 27}")
+LINE = JoinToken.parse(f"p2p+join://10.0.0.1:7000,[::1]:7000/{'A' * 43}/{'B' * 27}")
 
 
 def test_every_operation_has_a_least_role() -> None:
@@ -87,7 +87,7 @@ def test_a_certificate_without_one_uri_is_no_principal(certificate: dict | None)
 
 def test_a_join_line_survives_copying() -> None:
     """Broken: the line that 'invite' prints could not be used."""
-    assert JoinLine.parse(f"\n  {LINE}\n") == LINE
+    assert JoinToken.parse(f"\n  {LINE}\n") == LINE
     assert len(LINE.secret) == 20
     assert len(LINE.authority) == 32
 
@@ -106,7 +106,7 @@ def test_a_join_line_survives_copying() -> None:
 def test_a_damaged_join_line_is_refused_without_showing_the_secret(text: str) -> None:
     """Broken: half a line would be sent to a tracker, or its secret would stand in a log."""
     with pytest.raises(BadRequest) as caught:
-        JoinLine.parse(text)
+        JoinToken.parse(text)
     assert "BBBB" not in str(caught.value)
     assert "BBBB" not in repr(LINE)
     assert repr(LINE.secret) not in repr(LINE)

@@ -162,7 +162,11 @@ class SteeringCalls(CopyCalls, PublishingCalls, PublisherCalls):
         if present.version != newest:
             raise _moved_meanwhile(name)
         again = Publish(
-            *(name, bytes(good.content), good.size, good.manifest_bytes, good.piece_bytes),
+            name,
+            bytes(good.content),
+            good.size,
+            good.manifest_bytes,
+            good.piece_bytes,
             replace=True,
             meta=meta_text(good.signed_meta),
             clear_meta=bool(present.signed_meta),  # the newest version may differ in nothing else

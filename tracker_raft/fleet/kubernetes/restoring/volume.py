@@ -53,7 +53,9 @@ def restore(
         clean_up(data_dir)
     log.warning(
         "restored %d names as the cluster %s. Changes since %s are lost: repeat each 'revoke'",
-        *(made.files, name, made.head.made),
+        made.files,
+        name,
+        made.head.made,
     )
 
 

@@ -15,8 +15,8 @@ from typing import Final, NamedTuple
 from tracker_raft.fleet.machine.attempts import Attempt
 from tracker_raft.fleet.machine.copies.state import CopyState
 from tracker_raft.fleet.machine.reasons import Copy, copy_reasons
-from tracker_raft.machine.names.version_info import descent_in
 from tracker_raft.machine.names.retention import version_reasons
+from tracker_raft.machine.names.version_info import descent_in
 from tracker_raft.origins.protocol.hashed_files import MIRROR_NAMESPACE
 from tracker_raft.protocol.deletion_rules import Pressure, Rank, Reason, Worth, standing, worth_of
 from tracker_raft.protocol.records import FileRecord

@@ -81,7 +81,7 @@ class CopyTable:
         self.hosts_for = HostsFor(agents, self.holders, namespaces)
         self._features = features
         self._current, self._rules4 = CurrentRules(state), LegacyRules(state)
-        swarm.on_seeder, swarm.followers = self._seeder_changed, self.demands.all
+        swarm.on_seeder, swarm.dependents = self._seeder_changed, self.demands.all
         self.checks, self.spares = state.checks, state.spares
         self._evictions = Eviction(state), Eviction9(state)
         self.eviction8 = Eviction8(state, placed)

@@ -6,8 +6,8 @@ from collections.abc import Sequence
 
 from tracker_raft.fleet.machine.attempts import Attempt
 from tracker_raft.fleet.machine.lineage import line_of
-from tracker_raft.machine.names.version_info import with_parent
 from tracker_raft.machine.names.record import Version, VersionHistory
+from tracker_raft.machine.names.version_info import with_parent
 from tracker_raft.versions import Features
 
 

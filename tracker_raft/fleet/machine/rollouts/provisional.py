@@ -11,8 +11,8 @@ from typing import Final
 from tracker_raft.fleet.machine.lineage import is_left_over, line_of
 from tracker_raft.fleet.machine.rollouts.releases import COMPLETE
 from tracker_raft.fleet.machine.rollouts.rollout import Rollout
-from tracker_raft.machine.names.version_info import descent_in, parent_in
 from tracker_raft.machine.names.record import VersionHistory
+from tracker_raft.machine.names.version_info import descent_in, parent_in
 from tracker_raft.versions import Features
 
 LISTED_AT_10: Final = 8

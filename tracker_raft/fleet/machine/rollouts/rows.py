@@ -221,8 +221,17 @@ class HostRow(NamedTuple):
 _POSITIONS: Final = {field: at for at, field in enumerate(HostRow._fields)}
 _BLANK: Final = HostRow("", "", "")
 _LASTING: Final = {
-    *("name", "peer", "host", "runs", "is_exact", "asks", "serial", "has_command", "replaced_ms"),
-    *("passed", *HostRow._fields[_FIELDS_8:]),
+    "name",
+    "peer",
+    "host",
+    "runs",
+    "is_exact",
+    "asks",
+    "serial",
+    "has_command",
+    "replaced_ms",
+    "passed",
+    *HostRow._fields[_FIELDS_8:],
 }
 _PLAIN: Final = itemgetter(
     *(at if field in _LASTING else len(_BLANK) + at for field, at in _POSITIONS.items())

@@ -53,14 +53,14 @@ from tracker_raft.fleet.protocol.releases import ReleaseState
 from tracker_raft.fleet.protocol.rollouts import ReportRunning, SkipHost
 from tracker_raft.fleet.protocol.turns import ReportTurn, TurnStep
 from tracker_raft.machine.access.namespaces import NamespaceTable
-from tracker_raft.machine.names.version_info import meta_in
 from tracker_raft.machine.names.registry import Registry
 from tracker_raft.machine.names.retention import Uses
+from tracker_raft.machine.names.version_info import meta_in
 from tracker_raft.machine.snapshot.digest import Digest
 from tracker_raft.machine.snapshot.table import Table
 from tracker_raft.protocol.access import Actor
-from tracker_raft.protocol.meta import meta_text
 from tracker_raft.protocol.deletion_rules import Reason
+from tracker_raft.protocol.meta import meta_text
 from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.output.units import first_few
 from tracker_raft.versions import Features
@@ -69,8 +69,21 @@ SPECIAL_MAX: Final = 100_000
 """The limit on rows that record more than a running version, such as queued or failed hosts. Beyond
 it, each reference can still switch one host and halt."""
 _TOLD: Final = attrgetter(
-    *("runs", "is_down", "is_exact", "is_leaving", "is_lagging", "has_command", "verdict"),
-    *("state", "version", "content", "order", "asks", "presence", "programs", "left"),
+    "runs",
+    "is_down",
+    "is_exact",
+    "is_leaving",
+    "is_lagging",
+    "has_command",
+    "verdict",
+    "state",
+    "version",
+    "content",
+    "order",
+    "asks",
+    "presence",
+    "programs",
+    "left",
 )
 """The fields of a row on which its agent's assignments depend."""
 

@@ -20,8 +20,8 @@ from peer_world import QUICK, small_pieces
 from waiting import wait_until
 
 from peer import NoSource, Peer
-from peer.files.source.scan import scan
 from peer.files.partials.piece_files import PieceFiles
+from peer.files.source.scan import scan
 from peer.fleet.agent.ownership import listening
 from peer.fleet.agent_socket import events
 from peer.fleet.agent_socket.location import connect

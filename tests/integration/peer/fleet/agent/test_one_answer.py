@@ -237,10 +237,14 @@ def test_a_waiting_follower_notices_a_change_of_its_link(host, monkeypatch, chan
     monkeypatch.setattr(name_lookups, "LINK_CHECKS", 1 if sees else 10**6)
     if not sees:
         monkeypatch.setattr(Inotify, "add", lambda *_: -1)
-    reads, linked = [], name_lookups.Looks.linked
-    monkeypatch.setattr(name_lookups.Looks, "linked", lambda own: (linked(own), reads.append(1))[0])
+    reads, linked = [], name_lookups.NameLookups.linked
+    monkeypatch.setattr(
+        name_lookups.NameLookups, "linked", lambda own: (linked(own), reads.append(1))[0]
+    )
     options = FollowOptions(TAG, host.site.directory / "followed")
-    one = name_lookups.Looks(host.job.fetcher, host.site.trackers, options, stop := Cancel(), print)
+    one = name_lookups.NameLookups(
+        host.job.fetcher, host.site.trackers, options, stop := Cancel(), print
+    )
     with closing(one), ThreadPoolExecutor() as pool, ExitStack() as ends:
         ends.callback(stop.set)
         assert one.look(bool).record.content == host.one.content

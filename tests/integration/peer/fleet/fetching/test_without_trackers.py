@@ -257,7 +257,9 @@ def test_links_that_are_there_are_not_read(world: World, monkeypatch) -> None:
     with world.agent():
         world.job.path("m")
     with monkeypatch.context() as patch:
-        patch.setattr("peer.files.source.scan.scan", lambda path, **_: pytest.fail(f"{path} was hashed"))
+        patch.setattr(
+            "peer.files.source.scan.scan", lambda path, **_: pytest.fail(f"{path} was hashed")
+        )
         patch.setattr(PublishedFile, "read_all", lambda *_: pytest.fail("the store was hashed"))
         assert world.get(link=True) == "two"
         assert world.job.fetch("m", world.directory / "job", link=True).already_there

@@ -19,10 +19,7 @@ from peer.content.manifest import parents_of
 from peer.files.source import scan
 from peer.files.source.listing import walk
 from peer.files.source.selection import Selection
-from peer.sharing import manifests
-from peer.sharing import version_publisher
-from peer.sharing import records
-from peer.sharing import settling
+from peer.sharing import manifests, records, settling, version_publisher
 from peer.sharing.live import beginning
 from tracker_raft import Conflict, OutcomeUnknown
 
@@ -50,7 +47,9 @@ class Work:
         live.on_read = self.meanwhile
         for module in (records, manifests):
             monkeypatch.setattr(module, "write_whole", self.on_disk(module.write_whole))
-        monkeypatch.setattr(version_publisher, "publish_after", self.lossy(version_publisher.publish_after))
+        monkeypatch.setattr(
+            version_publisher, "publish_after", self.lossy(version_publisher.publish_after)
+        )
         monkeypatch.setattr(beginning, "piece_bytes_for", lambda _: PIECE)
 
     def on_disk(self, write):

@@ -9,7 +9,7 @@ from waiting import LIMIT_S, wait_until
 
 from peer.transfer.swarm import parallel_connections
 from peer.transfer.swarm.known_peers import FRUITLESS_MAX
-from peer.transfer.swarm.parallel_connections import Widening
+from peer.transfer.swarm.parallel_connections import ParallelConnections
 
 
 @pytest.fixture
@@ -22,7 +22,7 @@ def world(tmp_path):
 def wanted(monkeypatch):
     """Its one item replaces the measurements."""
     count = [8]
-    monkeypatch.setattr(Widening, "update", lambda *_, **__: count[0])
+    monkeypatch.setattr(ParallelConnections, "update", lambda *_, **__: count[0])
     return count
 
 
@@ -49,7 +49,7 @@ def test_added_connections_get_requests_and_end_without_loss(world, wanted):
 
 def test_a_peer_without_a_place_for_more_is_not_given_up(world, wanted, monkeypatch):
     refusals = []
-    monkeypatch.setattr(Widening, "step_back", lambda _, now_s: refusals.append(now_s))
+    monkeypatch.setattr(ParallelConnections, "step_back", lambda _, now_s: refusals.append(now_s))
     monkeypatch.setattr(parallel_connections, "MEASURE_S", 0.0)
     wanted[0] = 2
     limits = replace(QUICK, serve_connections_max=2)

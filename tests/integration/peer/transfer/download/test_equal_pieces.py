@@ -14,8 +14,8 @@ from peer import Peer
 from peer.content.ranges import Ranges
 from peer.files.partials import writeback
 from peer.files.partials.equal_pieces import EqualPieces
-from peer.files.source.scan import scan
 from peer.files.partials.piece_files import PieceFiles
+from peer.files.source.scan import scan
 from peer.tasks import Scope
 from peer.transfer.download.partial_service import PartialService
 

@@ -16,6 +16,7 @@ from waiting import LIMIT_S
 
 from peer import Download, Peer
 from peer.content.manifest import Manifest
+from peer.sharing import settling
 from peer.transfer.download import connection
 from peer.transfer.download.downloader import DownloadOptions
 from peer.transfer.download.request import FetchRequest
@@ -25,7 +26,6 @@ from peer.transfer.swarm.peers_needed import PIECES_PER_PEER
 from peer.transfer.upload import connection as upload
 from peer.transfer.upload import history
 from peer.transfer.upload.history import ManifestHistory
-from peer.sharing import settling
 
 FILES = 40
 WHOLE_BYTES = 40 * FILES

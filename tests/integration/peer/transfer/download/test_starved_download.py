@@ -10,7 +10,7 @@ from waiting import LIMIT_S
 from peer.transfer.download.connections import DownloadConnections
 from peer.transfer.download.downloader import MANY_KNOWN, TICK_S
 from peer.transfer.swarm.budget import Budget
-from peer.transfer.swarm.scheduler import Swarm
+from peer.transfer.swarm.scheduler import PieceScheduler
 from tracker_raft.protocol.records import PeerRecord
 
 
@@ -25,7 +25,9 @@ def passes(monkeypatch):
         connect(connections, now_s)
 
     monkeypatch.setattr(DownloadConnections, "connect", noted)
-    monkeypatch.setattr(Swarm, "lagged", lambda swarm, _: setattr(swarm, "is_short_of_cpu", True))
+    monkeypatch.setattr(
+        PieceScheduler, "lagged", lambda swarm, _: setattr(swarm, "is_short_of_cpu", True)
+    )
     monkeypatch.setattr(Budget, "delay_s", lambda *_: TICK_S)
     return times
 

@@ -25,7 +25,7 @@ from waiting import succeeding, wait_until
 from peer import Peer
 from tracker_raft.admin.backup.take import take_backup
 from tracker_raft.admin.monitoring.metrics import table
-from tracker_raft.admin.monitoring.site import FOLLOWERS_MAX
+from tracker_raft.admin.monitoring.site import VIEWERS_MAX
 from tracker_raft.cluster.local import Cluster
 from tracker_raft.errors import NoLeader, OutcomeUnknown
 from tracker_raft.fleet.monitoring.metrics import fleet_metrics
@@ -361,7 +361,7 @@ def test_pages_leave_connections_to_others(alone: Cluster) -> None:
     """Broken: many open pages keep out health checks, and healthy trackers are restarted."""
     address = ports(alone)["n1"]
     with ExitStack() as pages:
-        for _ in range(FOLLOWERS_MAX):
+        for _ in range(VIEWERS_MAX):
             next(pages.enter_context(http_client.events(address)))
         status, text = http_client.get(address, "/events")
         assert (status, "pages follow this tracker already" in text) == (503, True)

@@ -16,7 +16,7 @@ from tracker_raft.client.trust.verification import Verification
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest, Damaged
 from tracker_raft.fleet.protocol.failure_codes import FailureCode, is_caused_by
-from tracker_raft.identity.join_token import JoinLine, secret_in
+from tracker_raft.identity.join_token import JoinToken, secret_in
 from tracker_raft.identity.signer_trust import FILE_NAME, SignerTrust
 
 
@@ -131,14 +131,14 @@ def test_a_damaged_choice_is_an_error(team):
 
 
 def test_a_join_line_carries_the_choice():
-    pinned = JoinLine((Address("10.0.0.1", 7000),), bytes(32), bytes(20))
+    pinned = JoinToken((Address("10.0.0.1", 7000),), bytes(32), bytes(20))
     assert str(pinned) == f"p2p+join://10.0.0.1:7000/{'A' * 43}/{'A' * 27}"
-    assert JoinLine.parse(str(pinned)).trust is SignerTrust.PINNED
+    assert JoinToken.parse(str(pinned)).trust is SignerTrust.PINNED
     line = replace(pinned, trust=SignerTrust.CLUSTER)
-    assert JoinLine.parse(str(line)) == line
+    assert JoinToken.parse(str(line)) == line
     assert secret_in(str(line)) == "A" * 27
     with pytest.raises(BadRequest, match="expected pinned or cluster"):
-        JoinLine.parse(str(line).replace("=cluster", "=all"))
+        JoinToken.parse(str(line).replace("=cluster", "=all"))
 
 
 @pytest.mark.parametrize("signed_by", [(), ("any",)])

@@ -35,7 +35,7 @@ from tracker_raft.fleet.kubernetes.decisions import (
 )
 from tracker_raft.identity import credentials
 from tracker_raft.identity.credentials import Credentials
-from tracker_raft.identity.join_token import JoinLine
+from tracker_raft.identity.join_token import JoinToken
 from tracker_raft.identity.principal import AccessRole
 from tracker_raft.origins.protocol.hashed_files import MIRROR_NAMESPACE
 from tracker_raft.origins.shared_layers import close_mirror
@@ -73,7 +73,7 @@ def test_a_change_of_a_secret_that_somebody_else_changed_is_refused(api):
     ],
 )
 def test_a_line_is_replaced_at_half_of_its_time(left_s, is_needed, change):
-    line = JoinLine((), b"authority", b"secret")
+    line = JoinToken((), b"authority", b"secret")
     lines = {} if left_s is None else {line.token: left_s}
     assert decisions.line_change(line, lines, b"authority", is_needed=is_needed) is change
     assert decisions.line_change(line, lines, b"new", is_needed=is_needed) is LineChange.REPLACE
@@ -184,7 +184,7 @@ def test_a_client_keeps_the_address_through_which_it_joined(host, tmp_path):  # 
     """Broken: after its first renewal, a publisher outside knows only the pods' names."""
     via = replace(host.line().trackers[0], host="localhost")
     done = CliRunner().invoke(invite, ["--via", str(via), "--data-dir", str(host.data_dir)])
-    line = JoinLine.parse(done.stdout)
+    line = JoinToken.parse(done.stdout)
     assert line.trackers == (via,)
     own = join_cluster(line, tmp_path / "ann", "ann")
     renew_by_key(own, [via], Deadline(60), ClientConfig())

@@ -13,7 +13,7 @@ from peer.transfer.download.pool import PeerPool, Target
 from peer.transfer.swarm.budget import ANSWER_S, CONNECT_S
 from peer.transfer.swarm.lending import Loan, LoanState
 from peer.transfer.swarm.peer_selection import UcbSelection, layered
-from peer.transfer.swarm.scheduler import Swarm
+from peer.transfer.swarm.scheduler import PieceScheduler
 from tracker_raft.protocol.records import PeerRecord
 
 LATER_S = 100.0
@@ -32,7 +32,7 @@ class Attempt:
 class Table(PeerTable):
     def __init__(self, pool, records, zone="", seed=1):
         chance, own = random.Random(seed), PeerRecord("me", "10.0.0.1:1", False, zone)
-        self.swarm = Swarm(chance)
+        self.swarm = PieceScheduler(chance)
         super().__init__(own, self.swarm, layered(UcbSelection(chance)), 16, chance, pool)
         self.add(records)
         self.listed, self.order.has_tried = len(records), True

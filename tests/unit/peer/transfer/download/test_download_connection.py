@@ -10,7 +10,7 @@ from typing import Any
 from peer.content.pieces import PieceMap, Run
 from peer.transfer.download.pipeline import DownloadConnection, _Pending
 from peer.transfer.protocol import messages
-from peer.transfer.swarm.scheduler import Swarm
+from peer.transfer.swarm.scheduler import PieceScheduler
 from tracker_raft.protocol import wire
 from tracker_raft.protocol.records import PeerRecord
 
@@ -23,7 +23,7 @@ def test_a_request_that_was_cancelled_too_late_may_have_to_wait_for_a_turn() -> 
     frames = messages.encode_ok(2, {"bytes": 0, "queued": True}) + messages.encode_turn(CONTENT, 7)
     sent = iter(wire.FrameDecoder(65536).feed(frames))
     link: Any = SimpleNamespace(receive_frame=lambda: next(sent))
-    swarm = Swarm(random.Random(1))
+    swarm = PieceScheduler(random.Random(1))
     swarm.described(PIECES)
     swarm.connected("a")
     task: Any = SimpleNamespace(

@@ -10,10 +10,10 @@ from peer.limits import PeerLimits
 from peer.transfer.download.peer_table import Outlook, PeerTable
 from peer.transfer.download.pool import PeerPool, Target
 from peer.transfer.swarm.budget import ANSWER_S, CONNECT_S, HANDSHAKES_MIN
+from peer.transfer.swarm.kept_peers import FEW_PEERS
 from peer.transfer.swarm.lending import Loan, LoanState
 from peer.transfer.swarm.peer_selection import UcbSelection, layered
-from peer.transfer.swarm.kept_peers import FEW_PEERS
-from peer.transfer.swarm.scheduler import Swarm
+from peer.transfer.swarm.scheduler import PieceScheduler
 from tracker_raft.protocol.records import PeerRecord
 
 
@@ -31,7 +31,7 @@ class Table(PeerTable):
 
     def __init__(self, zone=""):
         chance, own = random.Random(1), PeerRecord("me", "10.0.0.1:1", False, zone)
-        self.swarm, self.pool = Swarm(chance), PeerPool(PeerLimits())
+        self.swarm, self.pool = PieceScheduler(chance), PeerPool(PeerLimits())
         super().__init__(own, self.swarm, layered(UcbSelection(chance)), 16, chance, self.pool)
         self.add(PeerRecord(f"seeder{n}", f"10.0.1.{n}:1", True) for n in range(3))
         self.add(PeerRecord(f"other{n}", f"10.0.2.{n}:1", False) for n in range(20))
@@ -100,7 +100,7 @@ def test_waiting_for_the_pool_is_not_held_against_the_peer(table):
     assert table.outlook(3600.0) is Outlook.BUSY
 
 
-@pytest.mark.parametrize("give_up", [Swarm.ban, Swarm.refused])
+@pytest.mark.parametrize("give_up", [PieceScheduler.ban, PieceScheduler.refused])
 def test_a_download_does_not_wait_for_a_busy_peer_that_it_has_given_up(table, give_up):
     table.leave_busy(table["seeder0"], 0.0)
     assert table.outlook(0.0) is Outlook.BUSY

@@ -9,7 +9,7 @@ from peer.content.ranges import Ranges
 from peer.transfer.swarm.availability import Availability
 from peer.transfer.swarm.held import PASS_S, HeldPieces
 from peer.transfer.swarm.picker import PickerPeer, block_pieces, pick
-from peer.transfer.swarm.scheduler import LAG_S, Swarm
+from peer.transfer.swarm.scheduler import LAG_S, PieceScheduler
 
 MIB = 1024 * 1024
 PIECE = MIB // 2
@@ -18,7 +18,7 @@ FAST, SLOW, CRAWLING = 100 * MIB, 2 * MIB, MIB // 10
 
 def usual_run(bytes_s, *, mib=1024, longest=16 * MIB, lag_s=0.0, reader_waits=False, **how):
     """Fetch from one peer of four. Return the most bytes of a request, once the rate is known."""
-    swarm = Swarm(random.Random(1), **how)
+    swarm = PieceScheduler(random.Random(1), **how)
     swarm.described(PieceMap([mib * MIB], PIECE))
     for peer in "abcd":
         swarm.connected(peer, start_at=0)
@@ -59,7 +59,7 @@ def test_no_block_exceeds_what_its_connection_can_request():
 
 
 def crowd(sizes):
-    swarm = Swarm(random.Random(1))
+    swarm = PieceScheduler(random.Random(1))
     swarm.described(PieceMap(sizes, PIECE))
     for peer in "abcd":
         swarm.connected(peer, start_at=0)

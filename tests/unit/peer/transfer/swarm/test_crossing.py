@@ -7,9 +7,9 @@ import pytest
 
 from peer.content.pieces import PieceMap
 from peer.content.ranges import Ranges
-from peer.transfer.swarm.cross_zone import FIRST_SENDERS, Crossing, Mode, Situation
+from peer.transfer.swarm.cross_zone import FIRST_SENDERS, CrossZonePolicy, Mode, Situation
 from peer.transfer.swarm.decisions import RequestRun
-from peer.transfer.swarm.scheduler import Swarm
+from peer.transfer.swarm.scheduler import PieceScheduler
 
 MB, STEP_S = 10**6, 0.125
 
@@ -18,7 +18,7 @@ class Host:
     """A download of a large content, which asks far peers for as much as it may."""
 
     def __init__(self, rank=1, **options):
-        self.crossing, self.rank = Crossing(**options), rank
+        self.crossing, self.rank = CrossZonePolicy(**options), rank
         self.now_s = self.near_bytes = self.far_bytes = 0
         self.changes = []
 
@@ -47,7 +47,7 @@ class Host:
 
 
 def swarm_of(rank):
-    swarm = Swarm(random.Random(1))
+    swarm = PieceScheduler(random.Random(1))
     swarm.described(PieceMap([8 * 2**19], 2**19))
     swarm.connected("near", Ranges((0, 3)))
     swarm.connected("far", is_far=True)

@@ -5,7 +5,7 @@ import random
 import pytest
 
 from peer.content.pieces import PieceMap
-from peer.transfer.swarm.scheduler import Swarm
+from peer.transfer.swarm.scheduler import PieceScheduler
 
 MIB = 1024 * 1024
 FAST, SLOW = 1000 * MIB, 20 * MIB
@@ -13,7 +13,7 @@ FAST, SLOW = 1000 * MIB, 20 * MIB
 
 def download(bytes_s, *, peers="a", longest=16 * MIB, reader_waits=False, sequential=False):
     """Fetch 1 GiB from peer a. Return the MiB of each run, and the bytes of the largest batch."""
-    swarm = Swarm(random.Random(1), sequential=sequential)
+    swarm = PieceScheduler(random.Random(1), sequential=sequential)
     swarm.described(PieceMap([1024 * MIB], MIB))
     for peer in peers:
         swarm.connected(peer, start_at=0)

@@ -2,11 +2,11 @@
 
 import pytest
 
-from peer.transfer.swarm.peers_needed import Need
+from peer.transfer.swarm.peers_needed import PeersNeeded
 
 
 def peers_after(seconds, pieces, patience_s=1.0):
-    need = Need(16)
+    need = PeersNeeded(16)
     for now_s in range(seconds + 1):
         need.update(pieces, now_s, patience_s)
     return need.peers

@@ -9,7 +9,7 @@ from bench.swarm_sim.world import simulate
 from peer.content.pieces import PieceMap
 from peer.content.ranges import Ranges
 from peer.transfer.swarm.decisions import RequestRun, Wait
-from peer.transfer.swarm.scheduler import Swarm
+from peer.transfer.swarm.scheduler import PieceScheduler
 
 PIECE = MIB // 2
 
@@ -25,15 +25,15 @@ def test_the_bytes_that_a_publisher_sends(hosts, pieces, mbit):
     assert 1.0 <= simulate(push, 1).seeder_copies <= 1.15
 
 
-def swarm_with(other: Ranges | None, distance: int = 1) -> Swarm:
-    swarm = Swarm(random.Random(1))
+def swarm_with(other: Ranges | None, distance: int = 1) -> PieceScheduler:
+    swarm = PieceScheduler(random.Random(1))
     swarm.described(PieceMap([64 * PIECE], PIECE))
     swarm.connected("publisher", distance=distance)
     swarm.connected("other", other)
     return swarm
 
 
-def deliver(swarm: Swarm, peer: str, seconds: float) -> None:
+def deliver(swarm: PieceScheduler, peer: str, seconds: float) -> None:
     run = swarm.next(peer, 0.0).run
     swarm.arrived(peer, run, run.first, run.count, seconds)
     swarm.ended(peer, run)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from peer.transfer.swarm.cross_zone import Crossing, Mode
+from peer.transfer.swarm.cross_zone import CrossZonePolicy, Mode
 from peer.transfer.swarm.kept_peers import FEW_PEERS, Load, split
 
 
@@ -28,11 +28,11 @@ def test_if_all_of_them_deliver_the_links_decide(held):
     [(16, 0, (0, 16)), (16, 1, (1, 15)), (16, 40, (2, 14)), (1, 40, (0, 1))],
 )
 def test_an_importer_gives_most_places_to_far_peers(places, near_peers, expected):
-    assert split(places, Crossing(), near_peers, 2) == expected
+    assert split(places, CrossZonePolicy(), near_peers, 2) == expected
 
 
 def test_a_download_that_only_looks_across_takes_few_far_peers():
-    crossing = Crossing()
+    crossing = CrossZonePolicy()
     crossing.rank = 1
     assert split(16, crossing, 40, 2) == (16, 0)
     crossing.mode = Mode.LOOKING

@@ -26,7 +26,7 @@ from peer.transfer.swarm.decisions import (
 from peer.transfer.swarm.scheduler import (
     DELIVERING_S,
     MUCH_FASTER,
-    Swarm,
+    PieceScheduler,
 )
 from tracker_raft.errors import BadRequest
 
@@ -44,21 +44,21 @@ def small_runs(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(picker, "RUN_PIECES_MAX", 6)
 
 
-def swarm_of(pieces: int, *peers: str) -> Swarm:
-    swarm = Swarm(random.Random(1))
+def swarm_of(pieces: int, *peers: str) -> PieceScheduler:
+    swarm = PieceScheduler(random.Random(1))
     swarm.described(PieceMap([pieces * PIECE], PIECE))
     for peer in peers:
         swarm.connected(peer)
     return swarm
 
 
-def ask(swarm: Swarm, peer: str) -> Run:
+def ask(swarm: PieceScheduler, peer: str) -> Run:
     decision = swarm.next(peer, NOW_S)
     assert isinstance(decision, RequestRun), decision
     return decision.run
 
 
-def ask_all(swarm: Swarm, peer: str) -> list[Run]:
+def ask_all(swarm: PieceScheduler, peer: str) -> list[Run]:
     """Everything the peer may be asked for now."""
     runs = []
     while isinstance(decision := swarm.next(peer, NOW_S), RequestRun):
@@ -70,12 +70,12 @@ def numbers(runs: list[Run]) -> list[int]:
     return sorted(piece for run in runs for piece in range(run.first, run.end))
 
 
-def deliver(swarm: Swarm, peer: str, run: Run) -> None:
+def deliver(swarm: PieceScheduler, peer: str, run: Run) -> None:
     swarm.arrived(peer, run, run.first, run.count, NOW_S)
     swarm.ended(peer, run)
 
 
-def pace(swarm: Swarm, peer: str, bytes_s: float) -> None:
+def pace(swarm: PieceScheduler, peer: str, bytes_s: float) -> None:
     """Let ``peer`` deliver one run at this rate, up to now."""
     decision = swarm.next(peer, NOW_S - 1000)
     assert isinstance(decision, RequestRun)
@@ -89,7 +89,7 @@ def pace(swarm: Swarm, peer: str, bytes_s: float) -> None:
 
 def test_manifest_first() -> None:
     """Broken if pieces are asked for before it is known which there are, or nobody is asked."""
-    swarm = Swarm(random.Random(1))
+    swarm = PieceScheduler(random.Random(1))
     swarm.connected("a")
     swarm.connected("b")
     assert swarm.next("a", NOW_S) == RequestManifest()
@@ -223,7 +223,7 @@ def test_a_peer_whose_connections_have_all_pieces_together_is_complete() -> None
 
 def test_who_has_nothing_is_not_asked_for_the_manifest() -> None:
     """Broken if a newcomer is given up because it does not have the manifest yet either."""
-    swarm = Swarm(random.Random(1))
+    swarm = PieceScheduler(random.Random(1))
     swarm.connected("new", Ranges())
     assert isinstance(swarm.next("new", NOW_S), Wait)
     swarm.connected("old", Ranges((0, 1)))
@@ -322,7 +322,7 @@ def test_a_peer_without_a_missing_piece_is_not_polled() -> None:
 def test_endgame_is_the_last_resort_and_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     """Broken if the end of a download waits for one peer, or doubles its traffic."""
     tune(monkeypatch, endgame_bytes_max=2 * PIECE)
-    swarm = Swarm(random.Random(1))
+    swarm = PieceScheduler(random.Random(1))
     swarm.described(PieceMap([8 * PIECE], PIECE))
     swarm.connected("a", FEW)
     ask_all(swarm, "a")
@@ -409,7 +409,7 @@ def test_false_announcements() -> None:
 
 def test_a_bitmap_before_the_manifest_is_cut_to_what_there_is() -> None:
     """Broken if the padding of a bitmap is taken for pieces."""
-    swarm = Swarm(random.Random(1))
+    swarm = PieceScheduler(random.Random(1))
     swarm.connected("a", Ranges((0, 16)))
     swarm.connected("b", Ranges((2, 16)))
     swarm.described(PieceMap([9 * PIECE], PIECE))
@@ -421,7 +421,7 @@ def test_a_bitmap_before_the_manifest_is_cut_to_what_there_is() -> None:
 
 def test_manifest_of_a_slow_peer() -> None:
     """Broken if a peer that is paused before it sent the manifest holds a download."""
-    swarm = Swarm(random.Random(1))
+    swarm = PieceScheduler(random.Random(1))
     swarm.connected("a")
     swarm.connected("b")
     assert swarm.next("a", NOW_S) == RequestManifest()
@@ -432,7 +432,7 @@ def test_manifest_of_a_slow_peer() -> None:
 
 def test_only_what_is_wanted() -> None:
     """Broken if unwanted files of a tree are fetched, or a part of one never ends."""
-    swarm = Swarm(random.Random(1))
+    swarm = PieceScheduler(random.Random(1))
     swarm.described(PieceMap([20 * PIECE], PIECE), Ranges((3, 5), (9, 10)))
     swarm.connected("a")
     runs = ask_all(swarm, "a")
@@ -474,7 +474,7 @@ def test_the_state_can_be_read() -> None:
         r"<Swarm 0/8 verified, 0 free, asked=\{'a': \[('\d-\d'(, )?)+\]\}, banned=\['b'\]>",
         repr(swarm),
     )
-    assert repr(Swarm(random.Random(1))).startswith("<Swarm 0/? verified")
+    assert repr(PieceScheduler(random.Random(1))).startswith("<Swarm 0/? verified")
 
 
 def test_withheld() -> None:
@@ -532,7 +532,7 @@ def test_receivers_decline_only_turns_that_others_wait_for() -> None:
     waits for a piece that only a fifth one has."""
     peers = [f"peer-{number}" for number in range(8)]
 
-    def swarm_with_turns() -> Swarm:
+    def swarm_with_turns() -> PieceScheduler:
         swarm = swarm_of(4000, *peers)
         for peer in peers:
             pace(swarm, peer, 1e6)

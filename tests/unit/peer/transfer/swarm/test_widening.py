@@ -6,7 +6,12 @@ from itertools import groupby
 import pytest
 
 from peer.limits import ManifestLimits, PeerLimits
-from peer.transfer.swarm.parallel_connections import RETRY_S, SETTLE_S, Widening, connections_max
+from peer.transfer.swarm.parallel_connections import (
+    RETRY_S,
+    SETTLE_S,
+    ParallelConnections,
+    connections_max,
+)
 
 MB, PIECE, TICK_S = 1_000_000, 512 * 1024, 0.1
 
@@ -15,7 +20,7 @@ class Link:
     """``rate``: bytes per second by the number of connections."""
 
     def __init__(self, rate: Callable[[int], float]) -> None:
-        self.rate, self.widening = rate, Widening(2, PIECE)
+        self.rate, self.widening = rate, ParallelConnections(2, PIECE)
         self.now_s = self.received = 0.0
 
     def run(self, seconds: float, most: int = 16, left: int = 10**12, accepted: int = 99) -> list:

@@ -13,8 +13,8 @@ from engine_driver import REGULAR, Member, acknowledgement, append, entry
 from tracker_raft.config import RaftTiming
 from tracker_raft.raft.engine import replication
 from tracker_raft.raft.engine.engine import Role
-from tracker_raft.raft.engine.replication import APPLY_BYTES_MAX, COMMIT_TOLD_S
 from tracker_raft.raft.engine.patched_pysyncobj import syncobj
+from tracker_raft.raft.engine.replication import APPLY_BYTES_MAX, COMMIT_TOLD_S
 
 
 @pytest.fixture

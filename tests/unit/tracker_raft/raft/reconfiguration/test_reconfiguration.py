@@ -83,8 +83,13 @@ class Case:
         host: Any = SimpleNamespace(machine=self)  # which has a version
         self.changes = Reconfiguration(
             config,
-            *(self.engine, self.membership, self.links, self.transfer),
-            *(ElectionTimeout(TIMEOUT_S), host, time.monotonic),
+            self.engine,
+            self.membership,
+            self.links,
+            self.transfer,
+            ElectionTimeout(TIMEOUT_S),
+            host,
+            time.monotonic,
         )
         self.told: list[tuple[Any, Any]] = []
         self.version = NEWEST
