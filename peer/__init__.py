@@ -31,6 +31,7 @@ Read the core in this order, from the lowest layer up:
 * :mod:`.trackers` is the one interface to the trackers.
 * :mod:`.files` reads the files that a user shares, and writes those that a download brings.
 * :mod:`.transfer` moves pieces between peers.
+* :mod:`.sharing` publishes a shared path again after edits.
 * :mod:`.fetching` resolves a name and chooses where its bytes come from.
 * :mod:`.reading` reads verified parts of files for ``peer.open`` and the gateways.
 * :mod:`.peer` has :class:`Peer` and its methods. :mod:`.assembly` builds and closes its parts.
@@ -82,9 +83,9 @@ if TYPE_CHECKING:
     from peer.progress import Fetched as Fetched
     from peer.progress import Progress as Progress
     from peer.transfer.announce.publishing import Shared as Shared
-    from peer.transfer.download.downloader import Cancelled as Cancelled
     from peer.transfer.download.downloader import Download as Download
-    from peer.transfer.download.downloader import NoSource as NoSource
+    from peer.transfer.download.errors import Cancelled as Cancelled
+    from peer.transfer.download.errors import NoSource as NoSource
     from peer.transfer.download.request import Resolved as Resolved
     from tracker_raft.settings import Settings as Settings
 else:
@@ -101,12 +102,13 @@ else:
             "peer.fleet.pushing.request": "NotPushed NotRolledOut Pushed",
             "peer.following.subscription": "Following",
             "peer.limits": "PeerLimits",
-            "peer.peer": "Peer",
             "peer.origins.api": "publish_artifact publish_url",
             "peer.origins.pushing.urls": "PublishedArtifact",
+            "peer.peer": "Peer",
             "peer.progress": "Fetched Progress",
             "peer.transfer.announce.publishing": "Shared",
-            "peer.transfer.download.downloader": "Cancelled Download NoSource",
+            "peer.transfer.download.downloader": "Download",
+            "peer.transfer.download.errors": "Cancelled NoSource",
             "peer.transfer.download.request": "Resolved",
             "tracker_raft.settings": "Settings",
         },

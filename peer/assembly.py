@@ -129,7 +129,9 @@ class PeerParts:
             self.local,
             self.origins,
         )
-        self.fetcher = Fetcher(Resolver(trackers, signed_by, self.host, scope), sources)
+        self.fetcher = Fetcher(
+            Resolver(trackers, signed_by, self.host, scope), sources, self.origins
+        )
         self._openers: dict[int, Opener] = {}
 
     def _serve_http(self, bind: str, counters: FetchCounters) -> PeerMonitoring:

@@ -26,7 +26,8 @@ from peer.limits import PeerLimits
 from peer.progress import Fetched, Progress
 from peer.transfer.announce.file_monitor import INTERVAL_S
 from peer.transfer.announce.lease import LEASE_S
-from peer.transfer.download.downloader import Download, DownloadOptions
+from peer.transfer.download.downloader import Download
+from peer.transfer.download.options import DownloadOptions
 from peer.transfer.download.request import FetchRequest, Resolved, until
 from tracker_raft.client.base import AddressesOrCluster, addresses_and_identity, selecting
 from tracker_raft.client.core_client import CoreClient

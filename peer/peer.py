@@ -29,9 +29,13 @@ from peer.fleet.calls import FleetCalls
 from peer.fleet.kept_names import KeptNames
 from peer.following.subscription import Following
 from peer.progress import Fetched, Progress
+from peer.sharing.live.policy import LivePolicy
+from peer.sharing.watched_share import Start
+from peer.sharing.watcher import Watcher
+from peer.sharing.whole_policy import WholePolicy
 from peer.transfer.announce.other_seeders import COPIES_POLL_S, await_copies
 from peer.transfer.announce.publishing import Shared
-from peer.transfer.download.downloader import DownloadOptions
+from peer.transfer.download.options import DownloadOptions
 from peer.transfer.download.request import FetchRequest, ResolvedRequest, until
 from tracker_raft.client.references import Reference, record_of, reference_of
 from tracker_raft.config import Address
@@ -226,22 +230,30 @@ class Peer(FleetCalls):
             replace = True
         note_shared(path)
         if watch or live:
-            with LATE_IMPORT:
-                from peer.sharing.live.sharing import LiveWatcher  # few shares watch
-                from peer.sharing.watcher import Start, Watcher
-            kind = LiveWatcher if live else Watcher
-            watcher = kind(
+            watcher = Watcher(
                 self,
                 self._parts.service,
                 KeptNames(self.client),
+                LivePolicy if live else WholePolicy,
                 name,
                 tag,
                 meta,
                 on_withdrawn,
                 on_published,
             )
-            how = logs, replace, allow_empty, rehash, progress, expect
-            return watcher.start(Start(path, follow_links, selection, *how))
+            return watcher.start(
+                Start(
+                    path,
+                    follow_links,
+                    selection,
+                    logs,
+                    replace,
+                    allow_empty,
+                    rehash,
+                    progress,
+                    expect,
+                )
+            )
         if logs:
             raise BadRequest("logs needs watch or live; any other share publishes each file once")
         version = version_meant(self.client, name, of_record)

@@ -8,7 +8,7 @@ from typing import Any
 from peer.cli.path_hints import get_command
 from peer.fetching.folder_search import FoundFile, search
 from peer.fetching_peer import FetchingPeer, parts_of
-from peer.transfer.download.downloader import NoSource
+from peer.transfer.download.errors import NoSource
 from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.origins.client import OriginState
 from tracker_raft.protocol.records import FileRecord

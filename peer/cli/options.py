@@ -10,7 +10,7 @@ import click
 
 from peer.fetching_peer import FetchingPeer
 from peer.limits import PeerLimits
-from peer.transfer.download.downloader import NoSource
+from peer.transfer.download.errors import NoSource
 from tracker_raft.cli.common import given_path
 from tracker_raft.cli.selection import cluster_meant
 from tracker_raft.cli.value_types import RATE, time_option

@@ -201,7 +201,7 @@ def share(
     if dry_run:
         selection = Selection(include, exclude)
         if watch:
-            from peer.sharing.live.sharing import live_listing  # few commands need them
+            from peer.sharing.live.policy import live_listing  # few commands need them
             from peer.sharing.watcher import watched_selection
 
             selection = watched_selection(path, selection, is_live=live)

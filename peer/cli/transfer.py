@@ -32,7 +32,8 @@ from peer.cli.status_files import StatusFile
 from peer.content.file_filter import PATTERNS_MAX, compile_patterns, patterns_of
 from peer.fetching_peer import FetchingPeer, parts_of
 from peer.progress import Progress
-from peer.transfer.download.downloader import Download, DownloadOptions
+from peer.transfer.download.downloader import Download
+from peer.transfer.download.options import DownloadOptions
 from peer.transfer.download.request import FetchRequest, until
 from tracker_raft.cli.common import (
     downloads_dir,

@@ -8,7 +8,7 @@ from typing import Any, Final, Protocol, TypeVar, cast
 
 from peer.fetching.fetcher import Fetcher
 from peer.fetching.sources import Sources
-from peer.transfer.download.downloader import DownloadOptions
+from peer.transfer.download.options import DownloadOptions
 from peer.transfer.download.request import FetchRequest, until
 from peer.transfer.protocol.replies import asked_text
 from tracker_raft.client.references import (

@@ -11,7 +11,7 @@ from peer.progress import Progress
 from peer.support.collector import close_outside_collector
 from peer.tasks import Cancel, interrupted_by
 from peer.tasks.foreign import cancelled_by
-from peer.transfer.download.downloader import Cancelled
+from peer.transfer.download.errors import Cancelled
 from tracker_raft.errors import LocalError
 from tracker_raft.support.system.cancel import interrupting
 

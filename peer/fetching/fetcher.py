@@ -14,7 +14,7 @@ from collections.abc import Callable
 from copy import replace
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final, Protocol, TypeVar
 
 from peer.content.manifest import Manifest
 from peer.fetching.cancelling import reading_until
@@ -28,11 +28,12 @@ from peer.fetching.sources import NO_LINK, Sources
 from peer.files.deliveries.local_copy import LocalCopy
 from peer.files.destination import NewerCopy, Occupied
 from peer.files.missing import NoSuchVersion
-from peer.files.partials.leftovers import Relay, lack_of_room
+from peer.files.partials.leftovers import lack_of_room
 from peer.files.partials.partial import BeingFetched, PartialChanged
+from peer.files.partials.relay import Relay
 from peer.files.source.scanned import Scanned
 from peer.progress import Fetched, with_seeding
-from peer.transfer.download.downloader import Cancelled, NoSource
+from peer.transfer.download.errors import Cancelled, NoSource
 from peer.transfer.download.request import FetchRequest, Resolved, ResolvedRequest
 from peer.transfer.download.time_limits import for_trackers
 from tracker_raft.errors import BadRequest, LocalError, NotFound
@@ -56,11 +57,28 @@ files."""
 _log = logging.getLogger(__name__)
 
 
+class BoundNames(Protocol):
+    """The names that are bound to an origin, and have no version yet."""
+
+    def is_bound(self, request: FetchRequest) -> bool:
+        """Return whether the request's name is bound to an origin."""
+
+    def resolve(
+        self, fetcher: Fetcher, request: FetchRequest, *, only_by_agent: bool = False
+    ) -> Resolved | None:
+        """Read the origin of the request's name, and return what it has. None means that there is
+        none, or that no agent has read it and ``only_by_agent`` is set."""
+
+    def fetch(self, fetcher: Fetcher, request: FetchRequest) -> Fetched | None:
+        """Carry out a request for a name from its origin, or return None if it has none."""
+
+
 class Fetcher:
     """Runs the fetches of one peer. Any thread may call the methods, which :class:`~peer.peer.Peer`
     documents."""
 
-    def __init__(self, resolver: Resolver, sources: Sources) -> None:
+    def __init__(self, resolver: Resolver, sources: Sources, bound_names: BoundNames) -> None:
+        self.bound_names = bound_names
         self.resolver, self.sources = resolver, sources
         self.destinations = Destinations(resolver, sources)
         self.seeds = Seeds(sources.service)
@@ -80,9 +98,9 @@ class Fetcher:
                 else self._resolve_any(request, only_by_agent=True)
             )
         except NotFound:
-            if request.link and self.sources.origins.is_bound(request):
+            if request.link and self.bound_names.is_bound(request):
                 raise BadRequest(NO_LINK) from None
-            if (fetched := self.sources.origins.fetch(self, request)) is not None:
+            if (fetched := self.bound_names.fetch(self, request)) is not None:
                 return fetched
             request, found = self._resolve(request)  # it may be published by now
         given_up: list[ResolvedRequest] = []
@@ -178,7 +196,7 @@ class Fetcher:
         try:
             return self._resolve(request)
         except NotFound:
-            found = self.sources.origins.resolve(self, request, only_by_agent=only_by_agent)
+            found = self.bound_names.resolve(self, request, only_by_agent=only_by_agent)
             if found is None:
                 raise
         return replace(request, is_local=found.is_local), found
@@ -329,7 +347,7 @@ class Fetcher:
         try:
             request, found = self._resolve_any(request, only_by_agent=True)
         except NotFound:
-            if not self.sources.origins.is_bound(request):
+            if not self.bound_names.is_bound(request):
                 raise
             raise NoSuchVersion(
                 f"{request.name!r} has an origin, and no agent of this host has read it. "

@@ -19,7 +19,8 @@ from peer.content.tree import is_one_file
 from peer.fetching.sources import Sources
 from peer.tasks import Scope
 from peer.tasks.pool import Pool
-from peer.transfer.download.downloader import Cancelled, DownloadOptions, NoSource
+from peer.transfer.download.errors import Cancelled, NoSource
+from peer.transfer.download.options import DownloadOptions
 from peer.transfer.download.request import FetchRequest
 from tracker_raft.errors import P2PError
 from tracker_raft.protocol.name_patterns import NamePattern

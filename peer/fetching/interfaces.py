@@ -15,14 +15,13 @@ from peer.transfer.download.downloader import FallbackSource
 
 if TYPE_CHECKING:
     from peer.content.manifest import Manifest
-    from peer.fetching.fetcher import Fetcher
     from peer.files.deliveries.local_copy import LocalCopy
     from peer.files.partials.piece_files import PieceFiles
     from peer.files.source.scan import Scanned
     from peer.progress import Fetched
     from peer.transfer.download.downloader import Download
     from peer.transfer.download.interfaces import FindPeers, PieceSource
-    from peer.transfer.download.request import FetchRequest, Resolved, ResolvedRequest
+    from peer.transfer.download.request import FetchRequest, ResolvedRequest
     from tracker_raft.client.transport.deadline import Deadline
     from tracker_raft.protocol.records import FileRecord, PeerRecord
 
@@ -147,20 +146,8 @@ class LastResort(FallbackSource, Protocol):
 class Origins(Protocol):
     """The URLs at which the files of a name may lie, before or after it is published."""
 
-    def is_bound(self, request: FetchRequest) -> bool:
-        """Return whether the request's name is bound to an origin."""
-
     def origin_of(self, name: str) -> Origin | None:
         """Return the origin of a name that is not published, or None. Raises nothing."""
-
-    def resolve(
-        self, fetcher: Fetcher, request: FetchRequest, *, only_by_agent: bool = False
-    ) -> Resolved | None:
-        """Read the origin of the request's name, and return what it has. None means that there is
-        none, or that no agent has read it and ``only_by_agent`` is set."""
-
-    def fetch(self, fetcher: Fetcher, request: FetchRequest) -> Fetched | None:
-        """Carry out a request for a name from its origin, or return None if it has none."""
 
     def last_resort(
         self, request: ResolvedRequest, source: PieceSource | None, find: FindPeers

@@ -20,13 +20,13 @@ from typing import Final
 
 from peer.files.destination import is_left_by_fetch, part_path, partials_at, partials_of_others
 from peer.files.partials.leftovers import (
-    Relay,
     existing_partial,
     names_of_replaced,
     owner_of,
     remove_probes,
 )
 from peer.files.partials.partial import allocated_bytes, is_held, remove_left
+from peer.files.partials.relay import Relay
 from peer.files.volume import volume_at
 from peer.progress import Fetched
 from peer.trackers import Trackers

@@ -14,7 +14,7 @@ from peer.files.destination import NoSpace
 from peer.files.live_fetch import NO_ROOM, LiveFetch
 from peer.progress import Fetched
 from peer.trackers import Trackers
-from peer.transfer.download.downloader import NoSource
+from peer.transfer.download.errors import NoSource
 from peer.transfer.download.request import FetchRequest
 from tracker_raft.errors import LocalError, P2PError
 from tracker_raft.protocol.fields import parse_content_hex

@@ -9,7 +9,7 @@ Rules
   error names the newer version.
 * A fetch that receives data stays with its version. So does one whose successor nobody serves.
 * The successor is resolved and verified like any version, and fetched from the start of the steps.
-  It takes over the partial (:class:`peer.files.partials.leftovers.Relay`).
+  It takes over the partial (:class:`peer.files.partials.relay.Relay`).
 * A fetch moves on any number of times while that brings it closer to its end (:class:`Headway`).
 * A fetch that has begun to deliver its version does not move on.
 """
@@ -30,7 +30,7 @@ from peer.tasks import Cancel, Scope
 from peer.tasks.foreign import call_aside
 from peer.tasks.scope import Closing
 from peer.trackers import Trackers
-from peer.transfer.download.downloader import Cancelled, NoSource
+from peer.transfer.download.errors import Cancelled, NoSource
 from peer.transfer.download.name_watch import NameWatch, Silence
 from peer.transfer.download.request import FetchRequest, Resolved
 from tracker_raft.errors import Busy, NotTrusted, P2PError

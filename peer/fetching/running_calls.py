@@ -26,7 +26,7 @@ from weakref import WeakKeyDictionary
 from peer.support.collector import THREAD_NAME
 from peer.tasks import Cancel
 from peer.tasks.runner import THREADS
-from peer.transfer.download.downloader import Cancelled
+from peer.transfer.download.errors import Cancelled
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.transport.interruption import acquire
 from tracker_raft.errors import Busy, LocalError

@@ -20,9 +20,10 @@ from peer.transfer.announce.listen_address import local_address
 from peer.transfer.announce.service import SharingService
 from peer.transfer.announce.tracker_location import TrackerLocation
 from peer.transfer.announce.trackers import PeerFinder, may_read
-from peer.transfer.download.downloader import Download, DownloadOptions
+from peer.transfer.download.downloader import Download
 from peer.transfer.download.interfaces import FindPeers, PieceSource, TrackerView
 from peer.transfer.download.neighbours import Neighbours
+from peer.transfer.download.options import DownloadOptions
 from peer.transfer.download.partial_service import PartialService
 from peer.transfer.download.pool import PeerPool
 from peer.transfer.download.request import FetchRequest, ResolvedRequest

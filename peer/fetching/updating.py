@@ -23,11 +23,11 @@ from peer.files.deliveries.ownership import Ownership
 from peer.files.deliveries.records import note_shared
 from peer.files.deliveries.survey import Survey
 from peer.files.destination import Occupied, check_destination, explained
-from peer.files.partials.leftovers import written_stamp
+from peer.files.partials.outside_writes import written_stamp
 from peer.files.source.hash_cache import size_in
 from peer.files.source.scanned import Scanned
 from peer.progress import Fetched
-from peer.transfer.download.downloader import Cancelled
+from peer.transfer.download.errors import Cancelled
 from peer.transfer.download.request import ResolvedRequest
 from tracker_raft.errors import LocalError, NotFound, P2PError
 from tracker_raft.protocol.records import FileRecord

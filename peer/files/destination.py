@@ -30,7 +30,7 @@ import stat
 import sys
 from collections.abc import Callable
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Protocol
 
 from peer.files.mounts import is_mount_point, keeps_modes, keeps_names, mount_below, type_name
 from peer.files.volume import takes_files
@@ -41,7 +41,6 @@ from tracker_raft.support.system.late_imports import LATE_IMPORT
 from tracker_raft.support.system.streams import UTF8_HINT
 
 if TYPE_CHECKING:
-    from peer.files.deliveries.ownership import Ownership
     from peer.files.live_fetch import LiveFetch
 
 PART_NAME_BYTES_MAX = 200
@@ -74,6 +73,17 @@ class NewerCopy(Occupied):
 
     is_over = False
     """Whether that has happened since the fetch has looked its name up."""
+
+
+class Terms(Protocol):
+    """What the checks need to know about the fetch that is to write a destination."""
+
+    follows: bool
+    """Whether a subscriber fetches."""
+
+    @property
+    def is_copy(self) -> bool:
+        """Whether an earlier fetch of the name has written the destination."""
 
 
 def free_bytes(directory: Path) -> int:
@@ -261,7 +271,7 @@ def check_destination(
     destination: Path,
     *,
     update: bool = False,
-    owned: Ownership | None = None,
+    owned: Terms | None = None,
     live: LiveFetch | None = None,
 ) -> None:
     """Refuse a destination that could not be written at the end, before anything is fetched.
@@ -293,7 +303,7 @@ def check_destination(
             if not update:
                 raise _occupied(destination)
             # Otherwise "-o ." might mean a folder that is to get one more entry.
-            is_copy = owned is not None and bool(owned.written.manifests)
+            is_copy = owned is not None and owned.is_copy
             _check_replaceable(destination, stays=live is not None and is_copy)
             fills = is_filled(destination)
         if fills:

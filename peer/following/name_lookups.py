@@ -16,8 +16,8 @@ from peer.following.options import FollowOptions
 from peer.tasks import Cancel
 from peer.tasks.path_watch import PathWatch
 from peer.trackers import Trackers
-from peer.transfer.download.downloader import DownloadOptions
 from peer.transfer.download.name_watch import RETRY_S, NameWatch
+from peer.transfer.download.options import DownloadOptions
 from peer.transfer.download.request import FetchRequest, Resolved
 from tracker_raft.client.trust.decision import ANYBODY, signers_of
 from tracker_raft.errors import NotFound, P2PError

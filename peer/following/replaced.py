@@ -18,7 +18,7 @@ from peer.following.options import LOG, FollowOptions
 from peer.following.serve_policy import ServePolicy
 from peer.progress import Fetched
 from peer.tasks import Cancel
-from peer.transfer.download.downloader import DownloadOptions
+from peer.transfer.download.options import DownloadOptions
 from peer.transfer.download.request import FetchRequest
 
 

@@ -18,8 +18,9 @@ from peer.following.replaced import ReplacedInPlace
 from peer.following.subscription import Following, Handover, following
 from peer.progress import Fetched
 from peer.tasks import Cancel
-from peer.transfer.download.downloader import Cancelled, DownloadOptions
+from peer.transfer.download.errors import Cancelled
 from peer.transfer.download.name_watch import check_followed
+from peer.transfer.download.options import DownloadOptions
 from peer.transfer.download.request import FetchRequest
 from tracker_raft.errors import LocalError
 

@@ -16,7 +16,7 @@ from peer.progress import Fetched
 from peer.support.collector import close_outside_collector
 from peer.tasks import Cancel
 from peer.tasks.runner import THREADS
-from peer.transfer.download.downloader import Cancelled
+from peer.transfer.download.errors import Cancelled
 from tracker_raft.support.awaiting import AsyncClosing, completed
 from tracker_raft.support.system.cancel import interrupted_by, interrupting
 from tracker_raft.support.unused import Reminder

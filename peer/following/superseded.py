@@ -12,7 +12,7 @@ from typing import Final
 from peer.following.catching_up import Pace, goes_back, was_taken_back
 from peer.progress import Progress
 from peer.tasks import Cancel, interrupted_by
-from peer.transfer.download.downloader import Cancelled
+from peer.transfer.download.errors import Cancelled
 from peer.transfer.download.name_watch import NameWatch, Silence
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.errors import NotFound, P2PError

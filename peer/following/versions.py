@@ -13,7 +13,8 @@ from peer.fetching.followed import lacks_entries
 from peer.fetching.live_versions import incomplete
 from peer.fetching.source_errors import SourceFailed
 from peer.files.destination import NewerCopy
-from peer.files.partials.leftovers import Relay, lack_of_room
+from peer.files.partials.leftovers import lack_of_room
+from peer.files.partials.relay import Relay
 from peer.following import fetch_plan
 from peer.following.catching_up import Pace
 from peer.following.fetch_plan import Action, Meaning, State
@@ -23,7 +24,7 @@ from peer.following.superseded import CancelWhenSuperseded
 from peer.progress import Fetched
 from peer.tasks import Cancel
 from peer.trackers import Trackers
-from peer.transfer.download.downloader import DownloadOptions
+from peer.transfer.download.options import DownloadOptions
 from peer.transfer.download.request import FetchRequest
 from tracker_raft.errors import BadRequest, LocalError, NotTrusted, P2PError
 from tracker_raft.protocol.fields import PIECE_BYTES_MIN, ContentId

@@ -21,7 +21,7 @@ from msgspec import Struct, field
 
 from peer.gateways.polls import Ask, Poll
 from peer.trackers import Trackers
-from peer.transfer.download.downloader import NoSource
+from peer.transfer.download.errors import NoSource
 from tracker_raft.errors import NotFound, P2PError
 from tracker_raft.protocol.records import FileRecord
 from tracker_raft.protocol.signatures import time_of

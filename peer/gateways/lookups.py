@@ -12,7 +12,7 @@ from typing import Final
 
 from peer.fetching.fetcher import Fetcher
 from peer.tasks import Cancel, Scope, Slots
-from peer.transfer.download.downloader import DownloadOptions
+from peer.transfer.download.options import DownloadOptions
 from peer.transfer.download.request import FetchRequest, Resolved
 from tracker_raft.errors import Unavailable
 from tracker_raft.protocol.fields import parse_content_hex

@@ -28,8 +28,10 @@ from peer.files.deliveries.ownership import Ownership
 from peer.files.destination import behind_symlink, place_for
 from peer.fleet.fetching.source import AgentAndStore
 from peer.origins.known import KnownOrigins
-from peer.transfer.download.downloader import Cancelled, Download, DownloadOptions
+from peer.transfer.download.downloader import Download
+from peer.transfer.download.errors import Cancelled
 from peer.transfer.download.interfaces import PieceSource
+from peer.transfer.download.options import DownloadOptions
 from peer.transfer.download.request import FetchRequest, Resolved, ResolvedRequest
 from peer.transfer.download.time_limits import MORE_TIME, for_agent
 from tracker_raft.errors import NotFound, Unavailable

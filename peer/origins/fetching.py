@@ -63,7 +63,8 @@ from peer.tasks.foreign import call_aside, cancelled_after
 from peer.tasks.scope import Closing
 from peer.trackers import Trackers
 from peer.transfer.download import time_limits
-from peer.transfer.download.downloader import TICK_S, Cancelled, Download
+from peer.transfer.download.downloader import TICK_S, Download
+from peer.transfer.download.errors import Cancelled
 from tracker_raft.errors import LocalError, NotFound, P2PError
 from tracker_raft.origins.client import OriginState
 from tracker_raft.origins.reading_client import OriginClient, PartClaim

@@ -9,7 +9,8 @@ from typing import Final
 
 from peer.origins.known import KnownOrigins
 from peer.tasks.scope import Scope
-from peer.transfer.download.downloader import Download, NoSource
+from peer.transfer.download.downloader import Download
+from peer.transfer.download.errors import NoSource
 from peer.transfer.download.interfaces import FindPeers, SomePeers
 from tracker_raft.errors import P2PError
 from tracker_raft.protocol.records import FileRecord, PeerRecord

@@ -24,7 +24,8 @@ from peer.origins.known import KnownOrigins
 from peer.origins.spool import Spool
 from peer.origins.turns import turn
 from peer.origins.whole import LoneReader, reading_alone
-from peer.transfer.download.downloader import Cancelled, Download
+from peer.transfer.download.downloader import Download
+from peer.transfer.download.errors import Cancelled
 from tracker_raft.errors import LocalError, P2PError
 from tracker_raft.protocol.records import FileRecord
 

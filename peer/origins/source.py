@@ -15,7 +15,7 @@ from peer.fetching.interfaces import Origin
 from peer.origins.known import KnownOrigins
 from peer.progress import Fetched, with_seeding
 from peer.transfer.download.arriving import Demand
-from peer.transfer.download.downloader import DownloadOptions
+from peer.transfer.download.options import DownloadOptions
 from peer.transfer.download.request import FetchRequest, Resolved, ResolvedRequest
 from tracker_raft.errors import P2PError
 from tracker_raft.support.system.cancel import interrupting
@@ -142,5 +142,5 @@ class OriginSource:
 def first_bound(fetcher: Fetcher, names: Sequence[str]) -> Resolved | None:
     """Read the first of ``names`` that is bound to an origin, and return what it has."""
     requests = (FetchRequest(one, DownloadOptions(), cancel=interrupting()) for one in names)
-    found = (fetcher.sources.origins.resolve(fetcher, one) for one in requests)
+    found = (fetcher.bound_names.resolve(fetcher, one) for one in requests)
     return None if fetcher.sources.is_offline else next(filter(None, found), None)

@@ -21,7 +21,7 @@ from msgspec import Struct
 
 from peer.content.manifest import Manifest, content_id
 from peer.content.pieces import Span
-from peer.files.partials.piece_files import PieceFiles
+from peer.files.deliveries.incoming import IncomingFiles
 from peer.origins.checking import new_hashes
 from peer.origins.draft import Draft, draft_of
 from peer.origins.files import Interrupted, Origin, OriginError, OriginFile, Pause, read_all
@@ -73,7 +73,7 @@ class LoneReader(Struct, frozen=True):
         files: Sequence[OriginFile],
         draft: Draft | None = None,
         sink: Sink = lambda *_: None,
-        kept: PieceFiles | None = None,
+        kept: IncomingFiles | None = None,
     ) -> Manifest:
         """Hash ``files``, or those of them that ``draft`` has. The pieces that ``kept`` has are
         read there. Raises :class:`OriginError`."""
@@ -107,13 +107,13 @@ class LoneReader(Struct, frozen=True):
                 store.put([span], memoryview(piece), digest)
             on_piece(span)
 
-        with closing(PieceFiles(draft, content_id(draft.encode()), place)) as store:
+        with closing(IncomingFiles(draft, content_id(draft.encode()), place)) as store:
             manifest = self.manifest(files, draft, write, store)
             store.finish(lambda: self.pause(0))
         return manifest
 
     def _kept_or_read(
-        self, file: OriginFile, spans: Sequence[Span], kept: PieceFiles | None
+        self, file: OriginFile, spans: Sequence[Span], kept: IncomingFiles | None
     ) -> Iterator[tuple[Span, bytes]]:
         for is_kept, run in groupby(spans, lambda one: kept is not None and kept.has(one.piece)):
             if kept is None or not is_kept:

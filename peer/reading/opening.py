@@ -20,7 +20,7 @@ from peer.reading.index import Index, listing_of
 from peer.reading.interfaces import HostFiles
 from peer.reading.reader import Reader
 from peer.tasks import Scope
-from peer.transfer.download.downloader import DownloadOptions
+from peer.transfer.download.options import DownloadOptions
 from peer.transfer.download.request import FetchRequest, ResolvedRequest
 from tracker_raft.errors import BadArgument, NotFound
 from tracker_raft.support.system.at_exit import close_at_exit

@@ -35,7 +35,8 @@ from peer.reading.on_demand import DemandSource, Downloads
 from peer.reading.sources import StoredSource, open_stored
 from peer.tasks import Cancel, Scope
 from peer.transfer.download.arriving import ArrivingFile, Demand, arrived_store
-from peer.transfer.download.downloader import Download, DownloadOptions
+from peer.transfer.download.downloader import Download
+from peer.transfer.download.options import DownloadOptions
 from peer.transfer.download.request import FetchRequest, ResolvedRequest
 from tracker_raft.errors import NotFound, P2PError
 from tracker_raft.support.bounded import put_newest

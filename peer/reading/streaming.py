@@ -27,7 +27,7 @@ from peer.reading.file_object import SeekableFile, VersionFile, buffered
 from peer.reading.interfaces import HostFiles
 from peer.reading.window import INCOMPLETE, WindowFile, open_window
 from peer.tasks.foreign import cancelled_after
-from peer.transfer.download.downloader import Cancelled, NoSource
+from peer.transfer.download.errors import Cancelled, NoSource
 from peer.transfer.download.request import FetchRequest, ResolvedRequest
 from tracker_raft.errors import BadRequest, Damaged, P2PError, Unavailable
 from tracker_raft.protocol.fields import ContentId

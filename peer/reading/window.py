@@ -22,7 +22,8 @@ from peer.reading.pieces import Pieces
 from peer.support.scratch import scratch_directory
 from peer.tasks import Cancel, Scope
 from peer.transfer.download.arriving import ArrivingFile, Demand, arrived_store
-from peer.transfer.download.downloader import Cancelled, DownloadOptions
+from peer.transfer.download.errors import Cancelled
+from peer.transfer.download.options import DownloadOptions
 from peer.transfer.download.request import ResolvedRequest
 from tracker_raft.support.system import syscalls
 

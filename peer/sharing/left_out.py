@@ -19,8 +19,13 @@ from peer.files.source.selection import Selection
 from peer.sharing import databases
 
 EDITORS_FILES: Final = (
-    *(".*.sw[a-p]", ".*.kate-swp", ".#*", "#*#"),  # Vim, Kate and Emacs
-    *(".~lock.*#", "~$*", ".goutputstream-*"),  # LibreOffice, Microsoft Office and GNOME
+    ".*.sw[a-p]",  # Vim
+    ".*.kate-swp",
+    ".#*",  # Emacs
+    "#*#",
+    ".~lock.*#",  # LibreOffice
+    "~$*",  # Microsoft Office
+    ".goutputstream-*",  # GNOME
 )
 """The swap and lock files that editors keep beside a document. They hold unsaved text, and change
 without a save."""

@@ -16,7 +16,6 @@ Read the parts in this order:
 * :mod:`.download` carries out the decisions of :mod:`.swarm`.
 * :mod:`.upload` serves pieces.
 * :mod:`.announce` makes this peer and its contents known to the trackers.
-* :mod:`.watching` publishes a shared path again after edits.
 * :mod:`.delta` sends only what differs from an older version.
 * :mod:`.monitoring` reports the metrics and the health of a long-running peer over HTTP.
 

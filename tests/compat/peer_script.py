@@ -40,7 +40,7 @@ def fetch_from_afar(node, name, old, new):
     """Fetch version ``new`` as if its seeder were far, so that the request for its manifest names
     ``old`` before the seeder's features are known. Only this release can do that."""
     from peer.transfer.download import connection
-    from peer.transfer.download.downloader import DownloadOptions
+    from peer.transfer.download.options import DownloadOptions
     from peer.transfer.download.request import FetchRequest
 
     connection.BorrowedConnection._is_far = lambda *_: True

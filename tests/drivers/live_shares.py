@@ -11,7 +11,7 @@ from reports import all_reported
 
 import peer
 from peer.sharing import records, versions, watcher
-from peer.sharing.live import beginning, reading, sharing
+from peer.sharing.live import beginning, policy, reading
 from peer.tasks import directory_watch, path_events
 from tracker_raft.errors import Unavailable
 
@@ -36,14 +36,14 @@ class LiveShare:
         self.read_bytes = 0
         self._ends, self._look_s = ExitStack(), 0.0
         clock = SimpleNamespace(monotonic=lambda: self.now_s, sleep=self._sleep, time_ns=self._ns)
-        for module in (watcher, versions, sharing, reading, directory_watch):
+        for module in (watcher, versions, policy, reading, directory_watch):
             monkeypatch.setattr(module, "time", clock)
         monkeypatch.setattr(beginning, "time", clock)
         monkeypatch.setattr(beginning, "change_time_in", lambda _: self._ns())  # all are young
         monkeypatch.setattr(path_events, "GAP_S", 0.0)
         monkeypatch.setattr(records, "user_state", lambda: top.with_name("state"))
-        monkeypatch.setattr(sharing.LiveWatcher, "_run", lambda one: None)
-        monkeypatch.setattr(sharing.LiveWatcher, "start", self._noting(sharing.LiveWatcher.start))
+        monkeypatch.setattr(policy.LivePolicy, "_run", lambda one: None)
+        monkeypatch.setattr(policy.LivePolicy, "start", self._noting(policy.LivePolicy.start))
         monkeypatch.setattr(reading, "fill", self._counting(reading.fill))
         for name in ("open", "scandir"):
             monkeypatch.setattr(os, name, self._refusing(getattr(os, name)))

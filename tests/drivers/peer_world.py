@@ -29,7 +29,8 @@ from peer.limits import PeerLimits
 from peer.progress import Fetched
 from peer.transfer.announce import invited
 from peer.transfer.announce.trackers import PeerFinder
-from peer.transfer.download.downloader import Download, NoSource
+from peer.transfer.download.downloader import Download
+from peer.transfer.download.errors import NoSource
 from peer.transfer.download.interfaces import TrackerView
 from peer.transfer.protocol import connection as peer_connection
 from peer.transfer.upload.announcements import Announcements

@@ -6,7 +6,7 @@ import os
 from pathlib import Path
 
 from peer.content.manifest import Manifest, content_id
-from peer.files.partials.piece_files import PieceFiles
+from peer.files.deliveries.incoming import IncomingFiles
 from peer.files.source.scan import Scanned, scan
 
 PIECE = 16 * 1024
@@ -23,12 +23,12 @@ def make_tree(path: Path) -> Scanned:
     return scan(path, piece_bytes=PIECE)
 
 
-def store_for(scanned: Scanned, destination: Path, **options: object) -> PieceFiles:
+def store_for(scanned: Scanned, destination: Path, **options: object) -> IncomingFiles:
     content = content_id(scanned.manifest.encode())
-    return PieceFiles(scanned.manifest, content, destination, **options)  # type: ignore[arg-type]
+    return IncomingFiles(scanned.manifest, content, destination, **options)  # type: ignore[arg-type]
 
 
-def fill(store: PieceFiles, scanned: Scanned) -> None:
+def fill(store: IncomingFiles, scanned: Scanned) -> None:
     manifest: Manifest = scanned.manifest
     for span in manifest.pieces.spans(0, manifest.pieces.count):
         if span.piece not in store.wanted or store.has(span.piece):

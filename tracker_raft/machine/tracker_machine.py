@@ -378,15 +378,17 @@ class TrackerMachine:
         bound = self._tables.bound_names
         if sees is not None and bound.names and (hashed := bound.hashed_name_of(content)):
             return sees(hashed)  # anybody can compute this id, and give it another name
-        if sees is None or self._registry.is_seen(content, sees):
+        if sees is None or self._registry.search.is_seen(content, sees):
             return True
         if self._registry.staged_with(content):  # as if it were published
             return bool(self._registry.staged_with(content, sees))
-        if former := self._registry.former_name(content):  # a download may outlast its version
+        if former := self._registry.retention.former_name(
+            content
+        ):  # a download may outlast its version
             return sees(former)
         # A reader chooses the id of a draft, so it must not open a published content.
         is_draft = any(map(sees, bound.names_of(content)))
-        return is_draft and not self._registry.is_hidden(content, sees)
+        return is_draft and not self._registry.search.is_hidden(content, sees)
 
     def tracker_keys(self) -> list[str]:
         """The keys of all trackers with a valid certificate that was not revoked, in no order."""
@@ -445,7 +447,7 @@ class TrackerMachine:
 
     def drops_mark(self) -> bytes:
         """Return a mark that changes when retention drops a version, or a backup lets one go."""
-        return self._registry.drops_mark()
+        return self._registry.retention.drops_mark()
 
     def is_due(self, now_ms: int) -> bool:
         """Return whether anything expires or is due by ``now_ms``. This is cheaper than

@@ -49,7 +49,8 @@ class Notes(NamedTuple):
     unwritten: frozenset[str]
     """The files that were equal to their entries before any fetch. They stay the user's."""
     links: dict[str, tuple[int, ...]]
-    """The :func:`~peer.files.partials.leftovers.written_stamp` of each hard link to a store."""
+    """The :func:`~peer.files.partials.outside_writes.written_stamp` of each hard link to a
+    store."""
     folder: tuple[int, ...]
     """The inode and the birth time of the destination. It is empty if they are not known."""
 

@@ -40,7 +40,8 @@ from peer.files.destination import (
 from peer.files.final_name import give_name
 from peer.files.names import check_names
 from peer.files.open_files import sync_name, sync_open
-from peer.files.partials.leftovers import leave_replaced, remove_leftovers, written_stamp
+from peer.files.partials.leftovers import leave_replaced, remove_leftovers
+from peer.files.partials.outside_writes import written_stamp
 from peer.files.partials.partial import Partial
 from peer.files.removal import directories_below, files_below, remove
 from peer.files.volume import local_volume, moves_directories, volume_at
@@ -65,7 +66,7 @@ class Delivery:
 
     ``source`` is the partial's path, or that of a single hard link beside it. ``links`` says that
     the files are hard links to a store, so that no old one stays. The other options are those of
-    :class:`~peer.files.partials.piece_files.PieceFiles`.
+    :class:`~peer.files.deliveries.incoming.IncomingFiles`.
     """
 
     def __init__(

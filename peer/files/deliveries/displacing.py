@@ -26,7 +26,7 @@ from peer.files import failpoints
 from peer.files.deliveries.known_files import KnownFiles
 from peer.files.destination import exists, is_directory, shortened
 from peer.files.final_name import give_name, move_to_new
-from peer.files.partials.leftovers import written_stamp
+from peer.files.partials.outside_writes import written_stamp
 from tracker_raft.support.output.last_resort import always_heard
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system import syscalls

@@ -16,7 +16,7 @@ from peer.content.manifest import FileEntry, Manifest
 from peer.content.paths import has_directory, paths_of
 from peer.files.deliveries.inventory import Inventory
 from peer.files.names import folded
-from peer.files.partials.leftovers import written_stamp
+from peer.files.partials.outside_writes import written_stamp
 
 
 class KnownFiles:

@@ -19,7 +19,7 @@ from pathlib import Path
 
 from peer.content.paths import is_within
 from peer.files.deliveries.inventory import OnPiece
-from peer.files.partials.leftovers import written_stamp
+from peer.files.partials.outside_writes import written_stamp
 from peer.files.partials.partial import Partial
 from tracker_raft.support.system import syscalls
 

@@ -62,6 +62,11 @@ class Ownership:
         """The new paths of the user's entries that were in the way."""
         self.deleted: list[str] = []
 
+    @property
+    def is_copy(self) -> bool:
+        """Whether an earlier fetch of the name has written the destination."""
+        return bool(self.written.manifests)
+
     def known(self, inventory: Inventory | None = None, new: Manifest | None = None) -> KnownFiles:
         """Return the files that may be destroyed. A file of the user's is among them only if the
         ``new`` version puts the same bytes in its place."""

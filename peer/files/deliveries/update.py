@@ -70,7 +70,7 @@ class Update:
 
     Without ``owned``, every file may go. ``by_file`` says that no directory can move. With
     ``links``, each file becomes a hard link to a store. The other options are those of
-    :class:`~peer.files.partials.piece_files.PieceFiles`. The methods raise :class:`OSError` and
+    :class:`~peer.files.deliveries.incoming.IncomingFiles`. The methods raise :class:`OSError` and
     :class:`LocalError`.
     """
 

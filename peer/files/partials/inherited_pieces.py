@@ -1,6 +1,6 @@
 """Finds the pieces of a version in the partial that another version has left, without reading it.
 
-A fetch that outlasts many edits passes its partial on at each one (:class:`.leftovers.Relay`).
+A fetch that outlasts many edits passes its partial on at each one (:class:`.relay.Relay`).
 
 Rules
 -----
@@ -20,11 +20,23 @@ import os
 import stat
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
+from typing import NamedTuple
 
 from peer.content.manifest import FileEntry, Manifest, parents_of
+from peer.content.ranges import Ranges
 from peer.files.holes import zero_hash
-from peer.files.partials.leftovers import Left, written_stamp
+from peer.files.partials.outside_writes import OutsideWrites, written_stamp
 from peer.files.partials.partial import OnKept, Partial
+
+
+class Left(NamedTuple):
+    """What a download knew about its partial when it ended."""
+
+    manifest: Manifest
+    have: Ranges
+    touches: OutsideWrites
+    written: tuple[int, ...] | None = None
+    """The :func:`written_stamp` of a single file that was untouched when it was passed on."""
 
 
 class InheritedPieces:

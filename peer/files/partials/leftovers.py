@@ -1,5 +1,4 @@
-"""Keeps the partials that earlier fetches have left at a destination from blocking a later one, and
-passes that of a version that was given up on to the next.
+"""Keeps the partials that earlier fetches have left at a destination from blocking a later one.
 
 Rules
 -----
@@ -18,14 +17,11 @@ import hashlib
 import itertools
 import logging
 import os
-from collections.abc import Sequence
 from contextlib import ExitStack, suppress
 from functools import cache
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final
 
-from peer.content.manifest import Kind, Manifest
-from peer.content.ranges import Ranges
 from peer.files.destination import (
     FreeBytes,
     NoSpace,
@@ -35,21 +31,18 @@ from peer.files.destination import (
     space_of,
 )
 from peer.files.final_name import move_to_new
-from peer.files.partials.outside_writes import OutsideWrites
-from peer.files.partials.partial import Partial, allocated_bytes, if_abandoned, is_held, remove_left
+from peer.files.partials.partial import allocated_bytes, if_abandoned, is_held, remove_left
 from peer.files.removal import files_below, make_writable, remove
 from peer.files.volume import NO_ROOM, PROBE, Volume, lacks_inodes, volume_at
-from peer.progress import Spent
 from tracker_raft.errors import LocalError
 from tracker_raft.support.output.units import first_few
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system import syscalls
-from tracker_raft.support.system.late_imports import LATE_IMPORT
 from tracker_raft.support.system.own_files import make_directories, open_own
 from tracker_raft.support.system.user_dirs import user_state
 
 if TYPE_CHECKING:
-    from peer.files.partials.inherited_pieces import InheritedPieces
+    pass
 
 KEY_FILE: Final = "partials.key"
 """The file in the user's state with the secret from which the names of partials are derived."""
@@ -191,96 +184,6 @@ def pass_on(old: Path, new: Path) -> bool:
             remove(old)
             return False
     return True
-
-
-class Left(NamedTuple):
-    """What a download knew about its partial when it ended."""
-
-    manifest: Manifest
-    have: Ranges
-    touches: OutsideWrites
-    written: tuple[int, ...] | None = None
-    """The :func:`written_stamp` of a single file that was untouched when it was passed on."""
-
-
-def written_stamp(status: os.stat_result) -> tuple[int, ...]:
-    """Return what a write changes, and a rename or a chmod does not. A program can set it back, so
-    it only bridges the moment of such a step."""
-    return status.st_ino, status.st_size, status.st_mtime_ns
-
-
-class Relay:
-    """Passes one partial from each download of a name to the next, together with what is known
-    about its pieces. One download at a time may use it."""
-
-    def __init__(self) -> None:
-        self.part: Path | None = None
-        self.unknown: Path | None = None
-        """A partial that must stay as it is, but may have pieces for the next download."""
-        self.manifest: Manifest | None = None
-        """The manifest of the last download that did not finish."""
-        self.spent = Spent()
-        self._left: Left | None = None
-
-    def worth_reading(self, lacking_bytes: int) -> Path | None:
-        """Return :attr:`unknown`, unless it is too large to search for ``lacking_bytes``."""
-        if self.unknown is not None and self.unknown != self.part and lacking_bytes:
-            with suppress(OSError):  # it may be another user's
-                if allocated_bytes(self.unknown) <= READ_FACTOR * lacking_bytes:
-                    return self.unknown
-        return None
-
-    def keep(
-        self, part: Path, manifest: Manifest, have: Ranges, touches: OutsideWrites | None
-    ) -> None:
-        """Take over from a download that has ended. Without ``touches``, its pieces are hashed."""
-        self.part, self.manifest, self.unknown = part, manifest, None
-        self._left = None if touches is None else Left(manifest, have, touches)
-
-    def move_to(self, part: Path) -> bool:
-        """Make the kept partial that of the next download, and return whether there was one. It
-        raises nothing."""
-        old, left, self.part, self._left = self.part, self._left, part, None
-        if old is None:
-            return False
-        before = None
-        with suppress(OSError):
-            before = os.lstat(old)
-        if before is None or not pass_on(old, part):
-            return False
-        if left is None or left.manifest.kind is Kind.TREE:
-            self._left = left
-        elif left.touches.vouches_for(0, before):
-            with suppress(OSError):
-                if written_stamp(after := os.lstat(part)) == written_stamp(before):
-                    left.touches.note(0, after)
-                    self._left = left._replace(written=written_stamp(after))
-        return True
-
-    def carried(
-        self, partial: Partial, manifest: Manifest, files: Sequence[int]
-    ) -> InheritedPieces | None:
-        """Return what is known about the moved partial, which the next download has locked."""
-        left, self._left = self._left, None
-        if left is None or left.manifest.piece_bytes != manifest.piece_bytes:
-            return None
-        if left.manifest.kind is not manifest.kind:
-            return None
-        with LATE_IMPORT:
-            from peer.files.partials.inherited_pieces import (
-                InheritedPieces,  # most fetches have one version
-            )
-        return InheritedPieces(left, partial, manifest, files)
-
-    def end(self, *, keeps_partial: bool = False) -> None:
-        """Remove what was not passed on, because a version has arrived. A live one that lacks files
-        ``keeps_partial``. It raises nothing."""
-        self.spent = Spent()
-        if keeps_partial:
-            return
-        if self.part is not None:
-            remove_left(self.part)
-        self.part = self.manifest = self.unknown = self._left = None
 
 
 def make_room(destination: Path, part: Path, size: int, entries: int, free: FreeBytes) -> int:

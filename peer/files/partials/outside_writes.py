@@ -117,3 +117,9 @@ def has_coarse_time(status: os.stat_result) -> bool:
 
 def _stamp(status: os.stat_result) -> int:
     return hash((status.st_ino, status.st_size, status.st_ctime_ns))
+
+
+def written_stamp(status: os.stat_result) -> tuple[int, ...]:
+    """Return what a write changes, and a rename or a chmod does not. A program can set it back, so
+    it only bridges the moment of such a step."""
+    return status.st_ino, status.st_size, status.st_mtime_ns

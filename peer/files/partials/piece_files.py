@@ -13,10 +13,9 @@ Rules
   are served from the destination.
 * Nothing is written outside the partial: its directories are created here, and links are not
   followed.
-* Only :meth:`PieceFiles.finish` creates empty files, links and the final name. It first hashes
-  again the files that something else may have touched (:mod:`peer.files.partials.outside_writes`).
-* A live version may be finished without some files (:mod:`peer.files.live_fetch`).
-* :mod:`peer.files.deliveries.delivery` decides what is synced, and which rights the files get.
+* Only :meth:`PieceFiles.verify` creates empty files and links. It first hashes again the files that
+  something else may have touched (:mod:`peer.files.partials.outside_writes`).
+* :mod:`peer.files.deliveries.incoming` gives the content its final name.
 """
 
 from __future__ import annotations
@@ -29,39 +28,34 @@ from contextlib import ExitStack, contextmanager, nullcontext, suppress
 from functools import partial
 from itertools import chain, takewhile
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Protocol
 
-from peer.content.file_filter import select_files
+from peer.content.file_filter import FileSelection
 from peer.content.manifest import Kind, Manifest
 from peer.content.pieces import Span, joined
 from peer.content.ranges import Ranges
 from peer.files import failpoints
-from peer.files.deliveries.delivery import Delivery
 from peer.files.destination import (
     FreeBytes,
     NoSpace,
-    check_destination,
-    check_kind,
     exists,
     explained,
-    free_bytes,
-    part_path,
     without_delivery,
 )
 from peer.files.holes import ZeroPieces, write_sparse
 from peer.files.open_files import OpenFiles, fill, write_all
 from peer.files.partials.leftovers import (
-    Relay,
-    for_this_user,
     give_way_after,
     make_room,
     remove_leftovers,
     room_taken,
 )
 from peer.files.partials.outside_writes import OutsideWrites, has_coarse_time
-from peer.files.partials.partial import Partial, PartialChanged, allocated_bytes
+from peer.files.partials.partial import Partial, allocated_bytes
 from peer.files.partials.read_gate import ReadGate
+from peer.files.partials.relay import Relay
 from peer.files.partials.resume import (
+    Found,
     LocalPieces,
     PossiblePiece,
     RepairablePieces,
@@ -72,20 +66,18 @@ from peer.files.partials.resume import (
     pieces_below,
     pieces_in_partial,
 )
+from peer.files.partials.staging import copy_staged, staged_partial
 from peer.files.partials.verification import count_damaged
 from peer.files.source.scanned import Scanned, SourceFile
 from peer.files.source.shared_files import Movable
-from peer.files.volume import NO_ROOM, refused_names, volume_at
+from peer.files.volume import NO_ROOM, refused_names
 from tracker_raft.errors import BadRequest, Damaged, LocalError, NotFound
 from tracker_raft.protocol.failure_phrases import NO_SPACE
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system.late_imports import LATE_IMPORT
-from tracker_raft.support.system.stopping import finishing
 from tracker_raft.support.system.syscalls import release, reserve
 
 if TYPE_CHECKING:
-    from peer.files.deliveries.inventory import Inventory
-    from peer.files.deliveries.ownership import Ownership
     from peer.files.live_fetch import LiveFetch
     from peer.files.partials.inherited_pieces import InheritedPieces
 
@@ -93,11 +85,29 @@ FEW_FILES = 1000
 """The most files whose status :meth:`PieceFiles.scanned` checks right at the end of a fetch."""
 
 
+class OldFiles(Protocol):
+    """The files at the destination that an update replaces or leaves alone."""
+
+    def open(self, path: str, /) -> int:
+        """Return a new descriptor of a file that stays."""
+
+    def staying_pieces(self, digests: list[bytes], /) -> Iterable[PossiblePiece]:
+        """Return the places in the files that stay which may have these hashes."""
+
+    def read_replaced(self, size: int, found: Found, on_piece: Callable[[], None], /) -> None:
+        """Pass on the pieces of the files that go, if that pays for ``size`` missing bytes."""
+
+
+def raise_if_stopped(stopped: Callable[[], bool], destination: Path) -> None:
+    if stopped():
+        raise LocalError(f"cancelled; {without_delivery(destination)}") from None
+
+
 class PieceFiles(Movable):
     """Verifies, writes and serves the pieces of one download. Any thread may use it.
 
-    Use :meth:`finish` and then :meth:`close` at the end. Without :meth:`finish`, :meth:`close`
-    keeps the partial for the next fetch and :meth:`discard` removes it.
+    Call :meth:`prepare` first. A delivery calls :meth:`seal`, :meth:`verify` and :meth:`move`.
+    Before that, :meth:`close` keeps the partial for the next fetch and :meth:`discard` removes it.
     """
 
     reserving = False
@@ -107,55 +117,32 @@ class PieceFiles(Movable):
         self,
         manifest: Manifest,
         content: bytes,
-        destination: Path,
+        target: Partial,
+        selected: FileSelection,
         *,
-        encoded: bytes | None = None,
-        include: Sequence[str] = (),
-        update: bool = False,
-        durable: bool = False,
-        local: LocalPieces | None = None,
-        free: FreeBytes = free_bytes,
-        open_files_max: int | None = None,
-        stopped: Callable[[], bool] = lambda: False,
-        sparse: bool = False,
-        verify: bool = False,
-        owned: Ownership | None = None,
-        relay: Relay | None = None,
-        inventory: Inventory | None = None,
-        live: LiveFetch | None = None,
+        encoded: bytes | None,
+        is_filtered: bool,
+        old: OldFiles | None,
+        local: LocalPieces | None,
+        open_files_max: int | None,
+        sparse: bool,
+        relay: Relay,
+        live: LiveFetch | None,
     ) -> None:
-        """Create the partial, which holds the pieces until the end, or resume that of an earlier
-        fetch.
-
-        ``encoded`` is the encoded manifest, if the caller has it. ``include`` has patterns for the
-        files of a tree (:mod:`peer.content.file_filter`). ``update`` replaces what differs at the
-        destination, and copies equal pieces from it. Files that ``local`` has are left out, and its
-        equal pieces are copied. ``stopped`` aborts the hashing of existing data.
-
-        ``sparse`` reserves no space, because few pieces may arrive. ``verify`` makes :meth:`finish`
-        hash all files again. ``owned`` records what is written, and says which files an update may
-        destroy; without it, all. ``relay`` brings the partial of another version, and takes this
-        one at the end. ``inventory`` knows the files at the destination, and learns the new ones.
-        ``live`` is given for a live version.
-
-        Raises :class:`LocalError`, or :class:`BadRequest` for ``include``. No new file is left
-        then.
-        """
-        self.manifest = manifest
-        self.id = content
+        """``target`` is the partial beside the destination, narrowed to what the ``old`` files
+        there lack. ``is_filtered`` says that patterns have chosen the ``selected`` files. For the
+        other arguments, see :class:`~peer.files.deliveries.incoming.IncomingFiles`."""
+        self.manifest, self.id, self.destination = manifest, content, target.final
         self.encoded = manifest.encode() if encoded is None else encoded
-        self.destination = destination
-        self.selected = select_files(manifest, include, local.has_file if local else None)
         self._beside = Ranges()
         """The pieces of the intact files, if this fetch repairs a damaged copy. They are served
         from ``local``."""
         self._local = local if isinstance(local, RepairablePieces) else None
         self._repairs = manifest_to_repair(local, content) is not None
-        if self._repairs and not include:
-            self._beside = Ranges(*self.selected.pieces.gaps(0, manifest.pieces.count))
-        self._sparse, self._relay = sparse, relay or Relay()
+        if self._repairs and not is_filtered:
+            self._beside = Ranges(*selected.pieces.gaps(0, manifest.pieces.count))
+        self._old, self._sparse, self._relay, self._live = old, sparse, relay, live
         self._tree = manifest.kind is Kind.TREE
-        self._verifies_all, self._live = verify, live
         self._files = OpenFiles(open_files_max, self._close_file)
         self._close_error: OSError | None = None
         self._lock = threading.Lock()
@@ -165,82 +152,64 @@ class PieceFiles(Movable):
         """The files at the destination in which a request has found other bytes."""
         self._is_sealed = False
         """Whether all writes are over, so that the files may have a read-only mode."""
-        check_destination(destination, update=update, owned=owned, live=live)
-        check_kind(destination, tree=self._tree)
-        usual = part_path(destination, content)
-        volume = volume_at(usual.parent)
-        beside = for_this_user(usual, volume)
-        self._target = self._partial = Partial(beside, destination, manifest, self.selected, volume)
+        self._target = self._partial = target
         """The partial that is delivered, and the one that takes the pieces."""
-        self._delivery = Delivery(
-            self._target,
-            beside,
-            destination,
-            manifest,
-            include=include,
-            update=update,
-            durable=durable,
-            owned=owned,
-            inventory=inventory,
-            live=live,
-        )
-        with explained(f"write {destination}"):
-            self._delivery.begin(partial(self._raise_if, stopped))
-        self.inventory = self._delivery.inventory
-        if live is not None:
-            self.selected = live.without_left_out(manifest, self.selected)
-        self.arriving = self._target.selected
+        self.selected = selected if live is None else live.without_left_out(manifest, selected)
+        self.arriving = target.selected
         """The part of :attr:`selected` that goes into the partial."""
         self._staying = self.selected.pieces.minus(self.arriving.pieces)
         """The pieces of the files that stay at the destination."""
         self._have = self._staying.copy()
         self._touches = OutsideWrites(len(manifest.files), self.arriving.size)
         self.zeros = ZeroPieces(manifest, self.arriving.files)
-        if not volume.writes_in_place:
-            with LATE_IMPORT:
-                from peer.files.partials.staging import staged_partial  # few volumes need it
-            self._partial = staged_partial(destination, content, manifest, self.arriving)
-        self._is_staged = self._partial is not self._target
-        is_moved_remotely = self._tree and not volume.is_plain and not self._is_staged
+        if not target.volume.writes_in_place:
+            self._partial = staged_partial(self.destination, content, manifest, self.arriving)
+        self._is_staged = self._partial is not target
+        is_moved_remotely = self._tree and not target.volume.is_plain and not self._is_staged
         self._gate = ReadGate() if is_moved_remotely else None
         self.part = self._partial.path
         self._prefix = f"{self.part}/" if self._tree else str(self.part)
         self.bytes_at_start = 0
         """The total size of the pieces that were on disk before any was fetched."""
-        with explained(f"write {destination}"):
-            self.will_sync = self._delivery.syncs()
-            self._relay.move_to(self.part)
-            found = allocated_bytes(self.part)
-            if not sparse:
-                self._check_space(self._partial, free, found)
-            if self._is_staged:
-                self._check_space(self._target, free, allocated_bytes(beside))
-            if not volume.is_plain and not found:  # it may not count the blocks of its files
-                found = exists(self.part)
-            self._target.lock()
-            try:
-                self._target.check_symlinks()
-                if self._is_staged:
-                    self._partial.lock()
-                carried = self._relay.carried(self._partial, manifest, self.arriving.files)
-                note = self._touches.note
-                self._partial.prepare(carried.noting(note) if carried else note)
-                failpoints.reach("partial.made")
-                self._take_up(bool(found), carried, local, stopped)
-                failpoints.reach("resume.checked")
-                if live is not None or (owned is not None and owned.follows):
-                    remove_leftovers(destination)  # or each restart would leave another
-                self.bytes_at_start = self._bytes_here() - self.zeros.made_bytes
-            except BaseException as error:
-                give_way_after(error, destination)
-                self._end(keep=bool(found))
-                if isinstance(error, Stopped):
-                    self._raise_if(lambda: True)
-                raise
 
-    def _raise_if(self, stopped: Callable[[], bool]) -> None:
-        if stopped():
-            raise LocalError(f"cancelled; {without_delivery(self.destination)}") from None
+    def prepare(
+        self,
+        local: LocalPieces | None,
+        free: FreeBytes,
+        stopped: Callable[[], bool],
+        *,
+        removes_leftovers: bool,
+    ) -> None:
+        """Create the partial, or resume that of an earlier fetch, and find the pieces that are here
+        already. Raises :class:`OSError` and :class:`LocalError`; no new file is left then."""
+        self._relay.move_to(self.part)
+        found = allocated_bytes(self.part)
+        if not self._sparse:
+            self._check_space(self._partial, free, found)
+        if self._is_staged:
+            self._check_space(self._target, free, allocated_bytes(self._target.path))
+        if not self._target.volume.is_plain and not found:  # it may not count its files' blocks
+            found = exists(self.part)
+        self._target.lock()
+        try:
+            self._target.check_symlinks()
+            if self._is_staged:
+                self._partial.lock()
+            carried = self._relay.carried(self._partial, self.manifest, self.arriving.files)
+            note = self._touches.note
+            self._partial.prepare(carried.noting(note) if carried else note)
+            failpoints.reach("partial.made")
+            self._take_up(bool(found), carried, local, stopped)
+            failpoints.reach("resume.checked")
+            if removes_leftovers:
+                remove_leftovers(self.destination)
+            self.bytes_at_start = self._bytes_here() - self.zeros.made_bytes
+        except BaseException as error:
+            give_way_after(error, self.destination)
+            self._end(keep=bool(found))
+            if isinstance(error, Stopped):
+                raise_if_stopped(lambda: True, self.destination)
+            raise
 
     # -- pieces -----------------------------------------------------------------------------------
 
@@ -262,11 +231,6 @@ class PieceFiles(Movable):
     def wanted(self) -> Ranges:
         """All pieces to fetch."""
         return self.selected.pieces
-
-    @property
-    def users_paths(self) -> set[str]:
-        """The user's entries at the destination that the version lacks."""
-        return set() if (changes := self._delivery.changes) is None else changes.first.own
 
     def has(self, first: int, count: int = 1) -> bool:
         """Return whether these consecutive pieces are all present."""
@@ -368,7 +332,7 @@ class PieceFiles(Movable):
             with self._touches.writing(span.file, fd):
                 (write_sparse if span.file in self.zeros else write_all)(fd, data, span.offset)
 
-    # -- served while it is fetched (peer.files.source.shared_files.Content) ------------------------------
+    # -- served while it is fetched (shared_files.Content) -----------------------------------------
 
     @property
     def complete(self) -> bool:
@@ -451,8 +415,8 @@ class PieceFiles(Movable):
     def _open_beside(self, file: int) -> int:
         entry = self.manifest.files[file]
         with suppress(OSError):
-            if (changes := self._delivery.changes) is not None and self._staying.count:
-                return changes.open(entry.path)
+            if self._old is not None and self._staying.count:
+                return self._old.open(entry.path)
             if self._local and (source := self._local.find_file(entry, self.manifest.piece_bytes)):
                 return os.open(source.path, source.flags)
         raise Damaged(f"{entry.path or 'the file'} can no longer be read")
@@ -476,44 +440,14 @@ class PieceFiles(Movable):
 
     # -- the end ----------------------------------------------------------------------------------
 
-    def finish(
-        self,
-        verifying: Callable[[], object] = lambda: None,
-        confirm: Callable[[], object] = lambda: None,
-    ) -> None:
-        """Verify the content and give it its final name. Every wanted piece must be present, unless
-        it :meth:`can_finish_in_part`. ``verifying`` is called before each piece is hashed, and
-        ``confirm`` once all are. Both may raise.
+    def seal(self, ends: ExitStack) -> None:
+        """End the writing. A live version goes on without the files that lack pieces, which stay
+        for the next fetch once ``ends`` is closed. Raises :class:`OSError`."""
+        self._end_writing()
+        if self._live is not None and (lacking := self._lacking_files()):
+            self._leave_out(self._live, lacking, ends)
 
-        Raises :class:`PartialChanged` and :class:`LocalError`; the partial then still exists, and
-        the error names it.
-        """
-        failpoints.reach("finish.begun")
-        try:
-            with explained(f"write {self.destination}"), ExitStack() as ends:
-                self._end_writing()
-                if self._live is not None and (lacking := self._lacking_files()):
-                    self._leave_out(self._live, lacking, ends)
-                self._delivery.sync_ahead()
-                self._verify(verifying)
-                if self._is_staged:
-                    files = (self.manifest.files[file] for file in self.arriving.files)
-                    with LATE_IMPORT:
-                        from peer.files.partials.staging import copy_staged
-                    copy_staged(self._partial, self._target, files, verifying)
-                self._deliver(confirm, verifying)
-        except PartialChanged:
-            raise
-        except LocalError as error:
-            raise LocalError(f"{error.message}{self.what_is_kept()}") from error
-
-    def can_finish_in_part(self) -> bool:
-        """Return whether this is a live version, and there is something to deliver besides the
-        files that lack pieces: the other changes of an update, or a complete file."""
-        if self._live is None or not self._tree:
-            return False
-        if self._delivery.changes is not None:
-            return True
+    def has_complete_file(self) -> bool:
         if not (have := self.verified).count:
             return False
         runs = map(self.manifest.pieces.pieces_of, self.selected.files)
@@ -561,13 +495,50 @@ class PieceFiles(Movable):
         except OSError as error:  # any thread may close a file, so the end reports it
             self._close_error = error
 
-    def _verify(self, verifying: Callable[[], object]) -> None:
+    def verify(
+        self,
+        verifying: Callable[[], object],
+        on_right: Callable[[int, os.stat_result], object],
+        *,
+        hashes_all: bool,
+    ) -> None:
+        """Hash the files again that something else may have touched, and complete the partial that
+        is delivered. ``verifying`` is called before each piece, and ``on_right`` with the status
+        that each file has if it is right. Raises :class:`PartialChanged`."""
+        self._check_files(verifying, on_right, hashes_all=hashes_all)
+        if self._is_staged:
+            files = (self.manifest.files[file] for file in self.arriving.files)
+            copy_staged(self._partial, self._target, files, verifying)
+        self._target.add_empty_files_and_links()
+
+    def move(self, rename: Callable[[], object]) -> None:
+        """Call ``rename``, which moves the files to the destination, and serve them from there."""
+        with self._gate.closed() if self._gate else nullcontext():
+            self._end_writing()  # for the files that uploads were reading
+            with self._lock:
+                rename()
+                self._prefix = f"{self.destination}/" if self._tree else str(self.destination)
+                self._finished_ns = time.time_ns()
+
+    def remove_staged(self) -> None:
+        """Remove the pieces that were collected on another volume, after :meth:`move`."""
+        if self._is_staged:
+            self._partial.remove()
+            remove_leftovers(self._partial.final)
+
+    def _check_files(
+        self,
+        verifying: Callable[[], object],
+        on_right: Callable[[int, os.stat_result], object],
+        *,
+        hashes_all: bool,
+    ) -> None:
         self._touches.end_watch()
 
         def is_in_doubt(file: int, status: os.stat_result) -> bool:
-            self._delivery.verified(file, status)
+            on_right(file, status)
             touched = self._touches.take_doubt(file, status)
-            return touched or self._verifies_all or has_coarse_time(status)
+            return touched or hashes_all or has_coarse_time(status)
 
         if not (doubted := self._partial.check_complete(is_in_doubt)):
             return
@@ -577,30 +548,8 @@ class PieceFiles(Movable):
         if damaged := damaged or count_damaged(self.manifest, self._prefix, touched, verifying):
             raise self._partial.changed(f"{damaged} of its pieces no longer match their hashes")
 
-    def _deliver(self, confirm: Callable[[], object], verifying: Callable[[], object]) -> None:
-        self._target.add_empty_files_and_links()
-        failpoints.reach("finish.links")
-        try:
-            self._delivery.prepare(confirm, verifying)
-            with finishing():
-                self._move()
-        finally:
-            self._delivery.end()
-
-    def _move(self) -> None:
-        with self._gate.closed() if self._gate else nullcontext():
-            self._end_writing()  # for the files that uploads were reading
-            with self._lock:
-                self._delivery.move()
-                self._prefix = f"{self.destination}/" if self._tree else str(self.destination)
-                self._finished_ns = time.time_ns()
-        self._delivery.settle()
-        if self._is_staged:
-            self._partial.remove()
-            remove_leftovers(self._partial.final)
-
     def close(self) -> None:
-        """Close the files. Before :meth:`finish` the partial is kept for the next fetch, unless it
+        """Close the files. Before :meth:`move` the partial is kept for the next fetch, unless it
         has no valid piece or the disk is full. It is idempotent, and raises nothing."""
         if self._finished_ns is None and self._partial.is_locked:
             self._touches.end_watch()
@@ -631,7 +580,7 @@ class PieceFiles(Movable):
                     os.close(fd)
 
     def discard(self) -> None:
-        """Remove the unfinished download. After :meth:`finish` it has no effect. It is idempotent,
+        """Remove the unfinished download. After :meth:`move` it has no effect. It is idempotent,
         and raises nothing."""
         self._end(keep=False)
 
@@ -644,7 +593,7 @@ class PieceFiles(Movable):
             self._target.remove()
         self._partial.unlock()
         self._target.unlock()
-        self._delivery.forget()
+        self._old = None
 
     @property
     def kept(self) -> Path | None:
@@ -684,7 +633,8 @@ class PieceFiles(Movable):
         need = max(self.arriving.size - self.zeros.bytes - allocated, 0)
         have = make_room(held.final, held.path, need, held.entries, free)
         if have < need:
-            self._delivery.note_room(have + allocated)
+            if self._live is not None:  # its next attempt chooses the files that fit
+                self._live.room.free_bytes = have + allocated
             more = f", {need} of them are still needed" if need != self.selected.size else ""
             cure = "name another path" if held is self._target else "set XDG_CACHE_HOME elsewhere"
             raise NoSpace(
@@ -715,7 +665,7 @@ class PieceFiles(Movable):
             left = pieces_in_partial(manifest, self._prefix, unknown)
             hash_candidates(left, manifest.piece_bytes, known, stopped)
         self._make_holes()
-        changes = self._delivery.changes
+        changes = self._old
         if changes is None and local is None and self._relay.unknown is None:
             return
         lacking = lacking_by_hash(manifest, self.arriving.pieces, self._have)
@@ -730,7 +680,7 @@ class PieceFiles(Movable):
 
         if changes is not None and lacking:
             size = sum(spans[0].length for spans in lacking.values())
-            changes.read_replaced(size, copy, partial(self._raise_if, stopped))
+            changes.read_replaced(size, copy, partial(raise_if_stopped, stopped, self.destination))
         old = () if changes is None else changes.staying_pieces([*lacking])
         others = () if local is None else local.places(lacking)
         hash_candidates(chain(old, others), manifest.piece_bytes, copy, stopped)

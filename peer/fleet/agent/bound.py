@@ -25,7 +25,7 @@ from peer.fleet.store.store import ContentStore
 from peer.origins.fetching import Read
 from peer.progress import Progress
 from peer.tasks import Cancel, Jobs, Scope, result_of, wait_for
-from peer.transfer.download.downloader import Cancelled
+from peer.transfer.download.errors import Cancelled
 from peer.transfer.download.request import Resolved
 from tracker_raft.errors import Forbidden, NotFound, P2PError, Refused
 from tracker_raft.fleet.protocol.agents import AgentReport

@@ -7,7 +7,7 @@ from typing import Final
 
 from peer.files.destination import NoSpace
 from peer.fleet.store.refusal import NoRoom
-from peer.transfer.download.downloader import NoSource
+from peer.transfer.download.errors import NoSource
 from tracker_raft.client.trust.decision import UntrustedSigner
 from tracker_raft.fleet.protocol.failure_codes import FailureCode
 

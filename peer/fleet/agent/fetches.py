@@ -23,7 +23,7 @@ from peer.fleet.store.store import ContentStore
 from peer.progress import Fetched, Progress
 from peer.tasks import Jobs, Scope
 from peer.trackers import Trackers
-from peer.transfer.download.downloader import Cancelled
+from peer.transfer.download.errors import Cancelled
 from peer.transfer.protocol.replies import checked_record
 from tracker_raft.client.decoding import read_key
 from tracker_raft.errors import NotFound, P2PError

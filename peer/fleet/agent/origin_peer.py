@@ -13,7 +13,8 @@ from peer.fetching.cancelling import cancellable
 from peer.files.source.scanned import Scanned
 from peer.origins.bound_names import read_origin
 from peer.origins.fetching import Read
-from peer.transfer.download.downloader import Download, DownloadOptions
+from peer.transfer.download.downloader import Download
+from peer.transfer.download.options import DownloadOptions
 from peer.transfer.download.request import FetchRequest
 
 

@@ -57,7 +57,7 @@ from peer.fleet.store.store import ContentStore
 from peer.support.boundary import BOUNDARY
 from peer.tasks import Scope
 from peer.trackers import Trackers, had_outage, is_outage
-from peer.transfer.download.downloader import NoSource
+from peer.transfer.download.errors import NoSource
 from tracker_raft.errors import LocalError, NotFound, P2PError
 from tracker_raft.fleet.protocol.agents import AgentReport
 from tracker_raft.fleet.protocol.failure_codes import FailureCode

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Final
 
 from peer.files.destination import part_path
-from peer.files.partials.leftovers import Relay
+from peer.files.partials.relay import Relay
 from peer.files.partials.resume import manifest_to_repair
 from peer.fleet.agent.fetches import ContentFetch
 from peer.fleet.store.store import ContentStore

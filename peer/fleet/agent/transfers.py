@@ -14,7 +14,7 @@ from peer.content.manifest import Manifest
 from peer.fetching.fetcher import Fetcher
 from peer.fetching.newer_copies import Setback
 from peer.files.deliveries.local_copy import OTHERS_POLL_S
-from peer.files.partials.leftovers import Relay
+from peer.files.partials.relay import Relay
 from peer.files.source.scan import Scanned
 from peer.fleet.agent.drafts import UnfinishedReads
 from peer.fleet.agent.fetches import ContentFetch
@@ -24,7 +24,8 @@ from peer.fleet.agent.starved import StarvedFetches
 from peer.fleet.store.store import ContentStore
 from peer.fleet.store.under_way import watched
 from peer.progress import Fetched, Progress
-from peer.transfer.download.downloader import Cancelled, DownloadOptions
+from peer.transfer.download.errors import Cancelled
+from peer.transfer.download.options import DownloadOptions
 from peer.transfer.download.request import FetchRequest
 from tracker_raft.protocol.fields import ContentId
 from tracker_raft.protocol.records import FileRecord

@@ -11,7 +11,7 @@ from peer.fleet.agent_socket.connection import AgentFailed, LocalAgent
 from peer.fleet.fetching.host import Host
 from peer.fleet.fetching.through_agent import AgentFetch, NothingArrives
 from peer.fleet.store.local.versions import VersionPaths
-from peer.transfer.download.downloader import NoSource
+from peer.transfer.download.errors import NoSource
 from peer.transfer.download.request import ResolvedRequest
 from tracker_raft.errors import LocalError, NotFound, Unavailable
 from tracker_raft.support.output.hints import quoted_command

@@ -31,7 +31,8 @@ from peer.reading.checked_file import HEALS_MAX, DamagedFile, repair, with_repai
 from peer.tasks import Scope
 from peer.tasks.foreign import cancelled_after
 from peer.transfer.download import time_limits
-from peer.transfer.download.downloader import Cancelled, Download
+from peer.transfer.download.downloader import Download
+from peer.transfer.download.errors import Cancelled
 from peer.transfer.download.request import ResolvedRequest
 from tracker_raft.errors import (
     BadRequest,

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final
 from peer.progress import Fetched
 from peer.tasks import Cancel
 from peer.tasks.runner import THREADS
-from peer.transfer.download.downloader import Cancelled
+from peer.transfer.download.errors import Cancelled
 from tracker_raft.client.transport.outages import Trouble
 from tracker_raft.support.system.cancel import interrupted_by
 

@@ -46,7 +46,7 @@ from peer.following.last_version import KeptVersion, LastVersionFile, key_of
 from peer.following.options import LOG, FollowOptions
 from peer.progress import Fetched, Progress
 from peer.tasks import Cancel
-from peer.transfer.download.downloader import DownloadOptions
+from peer.transfer.download.options import DownloadOptions
 from peer.transfer.download.request import FetchRequest
 from tracker_raft.errors import LocalError, NotFound, Unavailable
 from tracker_raft.protocol.records import FileRecord

@@ -7,6 +7,8 @@ Each step is idempotent, so an interrupted push is repeated from its start.
 * :mod:`restarts`: whether a push that lacks hosts tries again or waits for an agent (pure)
 * :mod:`checks`: what is refused before hashing
 * :mod:`run`: one push, step by step
+* :mod:`clock`: its time limit and its cancellation
+* :mod:`rollout_watch`: its wait for the hosts, and what follows if they fail
 * :mod:`keeping`: the retention of its name, and whether that fits the stores
 * :mod:`left_base`: the copy that it leaves on this machine for the next one
 * :mod:`rollouts`: which placements a push with ``wait`` waits for

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from peer.fleet.pushing.edits import Edits, files_of
 from peer.fleet.pushing.pushing_peer import PushingPeer
 from peer.trackers import is_outage
-from peer.transfer.download.downloader import Cancelled
+from peer.transfer.download.errors import Cancelled
 from tracker_raft.errors import P2PError
 from tracker_raft.fleet.client.results import Rollout
 from tracker_raft.protocol.records import FileRecord

@@ -24,7 +24,7 @@ from peer.fleet.delta import pushed_files
 from peer.fleet.store.layout import StoreLayout
 from peer.fleet.store.store import ContentStore
 from peer.tasks import Scope
-from peer.transfer.download.downloader import Cancelled
+from peer.transfer.download.errors import Cancelled
 from tracker_raft.errors import LocalError, P2PError
 from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.system import real_time as time

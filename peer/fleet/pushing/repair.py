@@ -18,7 +18,7 @@ from peer.fleet.pushing import ownership, suspects
 from peer.fleet.pushing.based import BasedRelease
 from peer.fleet.pushing.request import NotPushed, NotRolledOut, Pushed, PushRequest, TakeOut
 from peer.fleet.pushing.withdrawal import Withdrawal
-from peer.transfer.download.downloader import Cancelled
+from peer.transfer.download.errors import Cancelled
 from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.errors import Conflict, NotFound, P2PError
 from tracker_raft.fleet.client.results import Rollout

@@ -1,21 +1,16 @@
-"""Runs one push: checks, hashes, serves, waits for the copies, commits, and may wait for hosts.
-
-All clock reads and pauses of a push are here, except those for its base (:mod:`.left_base`).
-"""
+"""Runs one push: checks, hashes, serves, waits for the copies, and commits."""
 
 from __future__ import annotations
 
 import logging
-import math
 import os
 import threading
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from copy import replace
 from typing import Any, Final, Protocol, TypeVar
 
 from peer.content.manifest import Manifest, content_id
-from peer.fetching.cancelling import cancellable, reading_until
 from peer.files.deliveries.records import note_shared
 from peer.files.source.changes import change_since, was_written_to
 from peer.files.source.listing import Listing
@@ -26,6 +21,7 @@ from peer.fleet.delta import pushed_files
 from peer.fleet.own_changes import moment, note_push
 from peer.fleet.pushing import checks, ownership, rollouts
 from peer.fleet.pushing.based import BasedRelease
+from peer.fleet.pushing.clock import PushClock
 from peer.fleet.pushing.decisions import (
     ADMIT,
     MORE_TIME,
@@ -48,49 +44,34 @@ from peer.fleet.pushing.keeping import (
 from peer.fleet.pushing.later_versions import LaterVersions
 from peer.fleet.pushing.left_base import BYTES_MIN, LeftBase
 from peer.fleet.pushing.pushing_peer import PushingPeer
-from peer.fleet.pushing.repair import FailedJob, FailedTrial, Repair
-from peer.fleet.pushing.request import NOTHING, NotPushed, NotRolledOut, Pushed, PushRequest
+from peer.fleet.pushing.request import NOTHING, NotPushed, Pushed, PushRequest
 from peer.fleet.pushing.restarts import Remedy, Shortage, expected, is_worth_waiting, takers
+from peer.fleet.pushing.rollout_watch import Committed, RolloutWatch
 from peer.fleet.pushing.staged import Terms, Transaction
 from peer.fleet.pushing.undoing import Undoing
 from peer.fleet.pushing.unstaged import Unstaged
 from peer.fleet.store.arrivals import REHASHED_BYTES_MAX
 from peer.support.scratch import scratch_directory
-from peer.tasks import Cancel
-from peer.tasks.foreign import interrupted_after
-from peer.trackers import is_outage
 from peer.transfer.announce.publishing import check_holds, version_meant
 from peer.transfer.announce.sources import listed_beside
 from peer.transfer.download import time_limits
-from peer.transfer.download.downloader import Cancelled
-from tracker_raft.client.transport.deadline import Deadline
-from tracker_raft.client.transport.outages import Trouble
+from peer.transfer.download.errors import Cancelled
 from tracker_raft.errors import (
-    Busy,
     LocalError,
     OutcomeUnknown,
     P2PError,
     TooFewHosts,
     Unavailable,
 )
-from tracker_raft.fleet.client.absences import lost_servers
 from tracker_raft.fleet.client.calls.copies import VersionCopies
 from tracker_raft.fleet.client.results import AgentRecord, Rollout, Undone
-from tracker_raft.fleet.client.rollout_wait import RolloutFailed, WaitFailure
-from tracker_raft.fleet.client.waiting import OUTAGE_S, Waiter, is_unreachable, note_outage
 from tracker_raft.fleet.protocol.placements import RolloutState
 from tracker_raft.protocol.batches import NewFile
 from tracker_raft.protocol.records import FileRecord
-from tracker_raft.support.output.escape import shown
-from tracker_raft.support.output.hints import quoted_command
 from tracker_raft.support.output.last_resort import always_heard
-from tracker_raft.support.system import real_time as time
 
-RETRY_S: Final = 1.0
-"""The pause before a call is repeated that the trackers have not answered."""
 STARTING_S: Final = 3.0
 """How long a push waits for an agent that was started just before it to report to the trackers."""
-CANCELLED: Final = "the push was cancelled; no tag was moved"
 
 _log = logging.getLogger(__name__)
 _retention_log = always_heard(logging.getLogger("peer.fleet.pushing.keeping"))
@@ -163,11 +144,7 @@ class Push:
         self._client = peer.client
         self._request = request
         self._agent = agent
-        self._limit = None if deadline_s is None else Deadline(deadline_s)
-        self._limit_s = math.inf if self._limit is None else self._limit.seconds
-        self._began_s = time.monotonic()
-        self._event = cancel
-        self._cancel = cancel or Cancel()
+        self._clock = PushClock(peer.client, deadline_s, cancel)
         self._withdrawn: list[str] = []
         self._agents: list[AgentRecord] = []
         """All agents, as the trackers last listed them."""
@@ -180,16 +157,14 @@ class Push:
         self._later: LaterVersions | None = None
         self._listed: Listing | None = None
         """For a trial, the files that its job has listed. Others may have come since."""
-        self._trouble = Trouble(_log, "push")
         self._misfit = ""
         self._signer_refusal = ""
         """Why hosts are expected to refuse the signer, with the cure."""
         self._doubt: OutcomeUnknown | None = None
         """The error of a commit that may have taken effect."""
-        self._has_retried = False
         self._undoing: Undoing | None = None
         if request.undo_on_failure and not request.takes_out:  # a trial's job undoes it
-            self._undoing = Undoing(self._client, self._patiently, request)
+            self._undoing = Undoing(self._client, self._clock.patiently, request)
         self.moved: list[str] = []
         """The placed names that the push has moved. :meth:`run` sets it, for a push that waits."""
 
@@ -211,40 +186,40 @@ class Push:
             )
         with self._checking():
             meant = request.name, request.name_content
-            version = self._patiently(lambda: version_meant(self._client, *meant))
-            release = self._released = self._patiently(lambda: self._release(version))
+            version = self._clock.patiently(lambda: version_meant(self._client, *meant))
+            release = self._released = self._clock.patiently(lambda: self._release(version))
             if request.wait:
-                self._patiently(lambda: rollouts.check_placed(self._client, request))
-            self._patiently(self._find_agents)
-            self._patiently(lambda: self._with_hosts(release.check))
+                self._clock.patiently(lambda: rollouts.check_placed(self._client, request))
+            self._clock.patiently(self._find_agents)
+            self._clock.patiently(lambda: self._with_hosts(release.check))
             # A version that exists keeps its signature.
-            doubt = self._patiently(self._check_signer) if version is None else ""
+            doubt = self._clock.patiently(self._check_signer) if version is None else ""
             terms = request.path, request.follow_links, request.selection
             listing = self._listed or listed_beside(version, *terms, on_hashed)[0]
             self._listing = listing
             note_shared(request.path)
             if request.base is None:
-                self._patiently(lambda: checks.check_empty(self._peer, request, listing))
+                self._clock.patiently(lambda: checks.check_empty(self._peer, request, listing))
             checks.check_room(expected(self._agents, request.on), request, listing)
-        self._about_local = _local_agent(self._agent, time_limits.for_agent(self._limit_s))
+        self._about_local = _local_agent(self._agent, time_limits.for_agent(self._clock.limit_s))
         served = self._peer.bytes_served
         file, change = self._serve(listing, version, on_hashed)
         placed: set[str] = set()
         try:
-            first = self._patiently(lambda: self._begin(release, file))
+            first = self._clock.patiently(lambda: self._begin(release, file))
             if self._base is not None:
                 self._base.begin(agent_fetches=any(one.peer == self._local for one in first.hosts))
             held, done = self._held(release, first, on_copies or (lambda _: None)), None
             while done is None:
                 found = next(held)
                 if request.wait:  # before the commit, so that nothing can fail after it
-                    placed = self._patiently(self._placed_names)
+                    placed = self._clock.patiently(self._placed_names)
                 if self._undoing is not None and self._doubt is None:
                     self._undoing.look_before(rollouts.movable(placed, request))
                 if changed := change():
                     raise NotPushed(f"during the push {changed}; {release.left}. {WHEN_WRITTEN}")
-                self._check_cancelled()
-                done = self._patiently(lambda: self._doubted(release.commit))
+                self._clock.check_cancelled()
+                done = self._clock.patiently(lambda: self._doubted(release.commit))
         except BaseException as error:
             self._give_up(release, error)
             raise
@@ -252,7 +227,7 @@ class Push:
         self._note(record)
         self.moved = rollouts.moved(placed, request, record, release.is_newest)
         if self._based is not None:
-            self._later = LaterVersions(self._peer, record, self._based.change, self._left_s)
+            self._later = LaterVersions(self._peer, record, self._based.change, self._clock.left_s)
         if self._undoing is not None:
             changed_now = [
                 one
@@ -285,16 +260,16 @@ class Push:
         ``same``, which is the newest version and has these files, only move the tags."""
         client, request = self._client, self._request
         with self._checking():
-            doubt = "" if same else self._patiently(self._check_signer)
+            doubt = "" if same else self._clock.patiently(self._check_signer)
         terms = Terms(
             began=self._began, guards={"": same.content} if same else None, without_copies=True
         )
         release = Transaction(client, request, terms)
         try:
             while not (
-                done := self._patiently(lambda: self._doubted(lambda: release.publish(file)))
+                done := self._clock.patiently(lambda: self._doubted(lambda: release.publish(file)))
             ):
-                self._pause(0)
+                self._clock.pause(0)
         except BaseException as error:
             self._give_up(release, error)
             raise
@@ -325,7 +300,7 @@ class Push:
 
     def _retention_warning(self, release: Release, record: FileRecord, copies: int) -> str:
         keep, is_due = self._request.keep, not release.commits_keep
-        with self._until_late():
+        with self._clock.until_late():
             if warning := set_after_push(self._client, record, keep if is_due else None):
                 return warning
             if self._based is not None:  # its versions share most of their files
@@ -346,28 +321,8 @@ class Push:
         if self._served is not None:
             self._peer.sources.service.release(self._served, self)
 
-    def _patiently(self, call: Callable[[], _T]) -> _T:
-        """Repeat ``call`` while the trackers are slow or absent: until the time limit, or without
-        one for :data:`OUTAGE_S`. A push that has never reached a tracker does not wait."""
-        until_s = self._began_s + self._limit_s
-        if self._limit is None:
-            until_s = time.monotonic() + OUTAGE_S
-        while True:
-            try:
-                return call()
-            except P2PError as error:
-                if not is_outage(error) or is_unreachable(self._client, error):
-                    raise
-                _log.info("the push waits for the trackers: %s", error)
-                if not isinstance(error, Busy):
-                    note_outage(self._trouble, until_s - time.monotonic())
-                self._cancel.wait(max(0, min(RETRY_S, until_s - time.monotonic())))
-                self._check_cancelled()
-                if time.monotonic() >= until_s:
-                    raise
-
     def _begin(self, release: Release, file: NewFile) -> VersionCopies:
-        return self._with_hosts(lambda: release.begin(file, self._apart(), time.monotonic()))
+        return self._with_hosts(lambda: release.begin(file, self._apart(), self._clock.now_s()))
 
     def _placed_names(self) -> set[str]:
         return {one.name for one in self._client.placements(self._request.bare_name)}
@@ -407,217 +362,49 @@ class Push:
         """Wait until the hosts run the version that :meth:`run` has pushed, or a later one that has
         the change of this job. ``on_undone`` receives each undo before the wait for the hosts to go
         back. Raises :class:`NotRolledOut` and :class:`Cancelled`."""
-        record, undoing = pushed.record, self._undoing
-        stands = f"{record.versioned} is pushed and stays published"
-        if not self.moved:
-            cure = pushed.warning or f"run {rollouts.place_command(self._request)}"
-            raise NotRolledOut(f"{stands}, but no placed name refers to it: {cure}", pushed)
-        try:
-            cancelled = f"the wait was cancelled; {stands}, and the rollout goes on"
-            seen, error = self._watch(record, show, cancelled)
-        finally:
-            self._close_base(published=True)
-        pushed = replace(pushed, rollouts=seen)
-        has_failed = isinstance(error, RolloutFailed) and error.reason is WaitFailure.FAILED
-        failed = [] if undoing is None else undoing.failed(seen, record)
-        may_try_again = (has_failed or failed) and self._based is None
-        if error is None or may_try_again:
-            self._released.finish()
-        if error is None:
-            if untested := rollouts.unproven(self._client, record, seen):
-                _log.warning("%s", untested)
-            return replace(pushed, warning=". ".join(filter(None, [pushed.warning, untested])))
-        if undoing is not None and (repair := self._repair(undoing, pushed, failed)):
-            if not (failed or self._has_retried) and repair.tries_again():
-                self._has_retried = True
-                return self.wait(pushed, show, on_undone)
-            if isinstance(trial := repair.run(show), Pushed):
-                return trial
-            undoing.give_up_trial(trial.withdrawal, self.moved)
-            raise self._undo(undoing, pushed, trial.rollout, show, on_undone, trial) from error
-        if undoing is not None and failed:
-            raise self._undo(undoing, pushed, failed[0], show, on_undone) from error
-        raise self._not_rolled_out(pushed, error, stands) from error
-
-    def _not_rolled_out(self, pushed: Pushed, error: P2PError, stands: str) -> NotRolledOut:
-        """Return the error of a push whose wait has failed, and that undoes nothing."""
-        record, undoing = pushed.record, self._undoing
-        found = error.rollout if isinstance(error, RolloutFailed) else None
-        reason = error.reason if isinstance(error, RolloutFailed) else WaitFailure.BLOCKED
-        later = "" if self._later is None else self._later.described(found)
-        why_not = "" if undoing is None else undoing.why_not(found, record)
-        left = "".join(f". {one}" for one in (later, why_not) if one)
-        told, lines = f"{stands}. {error}{left}", error.lines
-        if found is not None and reason is WaitFailure.FAILED:
-            reason = WaitFailure.SUPERSEDED if later else reason
-            if lines and undoing is not None and undoing.job is not None:
-                cure = undoing.advice(found.name, may_pass=bool(later))
-                told, lines = shown(f"{stands}. {lines[0]}{left}. {cure}"), (*lines[:2], cure)
-        outcome = NotRolledOut(told, pushed, found, reason)
-        if lines:
-            what, where, cure = lines
-            outcome.lines = what, f"{where}. {stands}{left}", cure
-        return outcome
-
-    def _repair(self, undoing: Undoing, pushed: Pushed, failed: Sequence[Rollout]) -> Repair | None:
-        """Return the repair that this job makes in place of an undo, if one is due."""
-        if self._based is None or not self._based.is_own_name:
-            return None
-        calls = self._patiently, self._further, self._rewritten, undoing.advice
-        job = FailedJob(self._client, self._asked, self._based, pushed, *calls)
-        for one in failed or undoing.had_failed(pushed.rollouts, pushed.record):
-            repair = Repair(job, one, is_own=bool(failed))
-            with suppress(P2PError):  # the undo reports what is wrong with the trackers
-                if self._patiently(repair.is_due):
-                    return repair
-        return None
+        committed = Committed(
+            asked=self._asked,
+            moved=self.moved,
+            based=self._based,
+            later=self._later,
+            undoing=self._undoing,
+            on_watched=lambda: self._close_base(published=True),
+            finish=self._released.finish,
+            further=self._further,
+            changed=self._rewritten,
+        )
+        return RolloutWatch(self._client, self._clock, committed).wait(pushed, show, on_undone)
 
     def _further(self, request: PushRequest) -> Push:
-        push = Push(self._peer, request, self._agent, cancel=self._event)
-        push._limit, push._limit_s, push._began_s = self._limit, self._limit_s, self._began_s
-        push._cancel, push._listed = self._cancel, self._listing if self._has_path else None
+        push = Push(self._peer, request, self._agent)
+        push._clock, push._listed = self._clock, self._listing if self._has_path else None
         return push
-
-    def _left_s(self) -> float | None:
-        limit = self._limit
-        return None if limit is None else max(limit.left_s(), time_limits.TRACKERS_MIN_S)
-
-    def _waiter(
-        self, names: Sequence[str], version: int, later: LaterVersions | None = None
-    ) -> Waiter:
-        return Waiter(
-            self._client,
-            names,
-            self._limit,
-            version=version,
-            has_answered=True,
-            has_change=None if later is None else later.has_change,
-        )
-
-    def _watch(
-        self, record: FileRecord, show: Callable[[Rollout], object] | None, cancelled: str
-    ) -> tuple[tuple[Rollout, ...], P2PError | None]:
-        """Return the last state of each rollout, and the first error. A push that may undo goes on
-        watching its other releases, until one of them fails."""
-        names, undoing = self.moved, self._undoing
-        seen: dict[str, Rollout] = {}
-        first: P2PError | None = None
-        while names:
-            waiter, ended = self._waiter(names, record.version, self._later), None
-            try:
-                with self._interruptible(cancelled):
-                    waiter.run(show)
-            except Cancelled:
-                raise
-            except P2PError as error:
-                first = first or error
-                ended = error.rollout if isinstance(error, RolloutFailed) else None
-            seen |= {one.name: one for one in waiter.rollouts}
-            if undoing is None or ended is None or undoing.failed(seen.values(), record):
-                break
-            names = [one for one in names if one in undoing.own and one != ended.name]
-        return tuple(seen.values()), first
-
-    def _undo(
-        self,
-        undoing: Undoing,
-        pushed: Pushed,
-        failed: Rollout,
-        show: Callable[[Rollout], object] | None,
-        on_undone: Callable[[Undone], object] | None,
-        trial: FailedTrial | None = None,
-    ) -> NotRolledOut:
-        """Take the release back, or else that of the ``trial`` which has replaced it. Wait for the
-        hosts, and return the error that tells it all."""
-        record = pushed.record if trial is None else trial.withdrawal.record
-        way_back, restored = list[Rollout](), 0
-        said, stuck = undoing.said, list[str]()
-        stays = " and stays published" * (record == pushed.record)  # a trial may have dropped it
-        said += f"{pushed.record.versioned} is pushed{stays}", ownership.cause(failed)
-        said += [trial.state] if trial and trial.state else []
-        try:
-            undoing.undo_all(self.moved, record)
-            undoing.return_tags(self._request.tags, self.moved, record)
-            said += [trial.outcome] if trial and undoing.undone else []
-            if on_undone is not None:
-                for done in undoing.undone:
-                    on_undone(done)
-            for done in undoing.undone:
-                waiter = self._waiter([done.name], done.file.version)
-                try:
-                    with self._interruptible():
-                        waiter.run(show)
-                except Cancelled:
-                    raise
-                except P2PError as error:
-                    said.append("The rollback has not completed")
-                    stuck.append(str(error))
-                else:
-                    restored += 1
-                    said.append(f"The hosts of {done.name} run v{done.file.version}")
-                    said += filter(None, map(lost_servers, waiter.rollouts))
-                way_back += waiter.rollouts
-        except Cancelled as error:
-            look = quoted_command("rollout", failed.name)
-            told = ". ".join(
-                ["the push was cancelled during its undo", *said, *stuck, f"See {look}"]
-            )
-            raise Cancelled(shown(told)) from error
-        stuck += filter(None, [undoing.suspicion(failed.name)])
-        outcome = NotRolledOut(
-            shown(". ".join([*said, *stuck])), pushed, failed, WaitFailure.FAILED
-        )
-        outcome.undone, outcome.way_back = tuple(undoing.undone), tuple(way_back)
-        outcome.is_restored = 0 < restored == len(undoing.undone)
-        published, cause, *state = said
-        again = "repeat each of these pushes" if trial and trial.state else "push again"
-        cure = ". ".join(stuck) or f"Correct that and {again}" + f"; {published}" * bool(stays)
-        outcome.lines = cause, ". ".join(state), cure
-        return outcome
-
-    @contextmanager
-    def _interruptible(self, outcome: str = CANCELLED) -> Iterator[None]:
-        """Let a cancellation interrupt the block's reads from the trackers. Writes stay outside it,
-        so that a cancelled push knows what it has done."""
-        with cancellable(self._event) as (cancel, _), reading_until(cancel, outcome):
-            yield
 
     @contextmanager
     def _checking(self) -> Iterator[None]:
         """Let both a cancellation and the time limit interrupt the checks that come before
         hashing."""
-        with self._interruptible(), self._until_late() as late:
+        with self._clock.interruptible(), self._clock.until_late() as late:
             try:
                 yield
             except (LocalError, Cancelled) as error:
-                if not (late.is_set() and self._is_late()):
+                if not (late.is_set() and self._clock.is_late()):
                     raise
                 base = " or the holders of its base" * (self._request.base is not None)
                 raise NotPushed(
-                    f"the time limit of {self._limit_s:g} s passed while the push waited for the "
-                    f"trackers{base}; nothing was published. Check them with 'p2p-cluster status'. "
-                    f"{MORE_TIME}"
+                    f"the time limit of {self._clock.limit_s:g} s passed while the push waited "
+                    f"for the trackers{base}; nothing was published. Check them with "
+                    f"'p2p-cluster status'. {MORE_TIME}"
                 ) from error
-
-    @contextmanager
-    def _until_late(self) -> Iterator[Cancel]:
-        """Calls to the trackers in this block raise :class:`LocalError` at the time limit."""
-        with interrupted_after(self._left_s()) as late:
-            yield late
 
     def _release(self, version: FileRecord | None) -> Release:
         request = self._request
         if request.base is not None:
-            self._based = BasedRelease(self._peer, request, self._pause, self._check_result)
+            self._based = BasedRelease(self._peer, request, self._clock.pause, self._check_result)
             return self._based
         if version is None:
             return Transaction(self._client, request, Terms(began=self._began))
         return Unstaged(self._client, request, version)
-
-    def _pause(self, seconds: float) -> None:
-        self._cancel.wait(max(min(seconds, self._began_s + self._limit_s - time.monotonic()), 0))
-        if self._is_late():
-            raise NotPushed(f"the time limit has passed; nothing was published. {MORE_TIME}")
 
     def _list_agents(self) -> list[AgentRecord]:
         self._agents = [*self._client.agents()]
@@ -628,10 +415,13 @@ class Push:
         too few may get a copy."""
         copies, on = self._request.copies, self._request.on
         while why := too_few(self._list_agents(), copies, on):
-            is_early = time.monotonic() < self._began_s + STARTING_S
-            if not (is_early or is_worth_waiting(self._agents, copies, on)) or self._is_late():
+            is_early = self._clock.passed_s < STARTING_S
+            if (
+                not (is_early or is_worth_waiting(self._agents, copies, on))
+                or self._clock.is_late()
+            ):
                 raise NotPushed(why)
-            self._cancel.wait(POLL_S)
+            self._clock.sleep(POLL_S)
 
     def _with_hosts(self, call: Callable[[], _T]) -> _T:
         """Repeat a call that the trackers refuse for too few hosts, while an agent may be
@@ -642,10 +432,10 @@ class Push:
                 return call()
             except TooFewHosts as error:
                 remedy = shortage.next(self._list_agents())
-                if remedy is Remedy.GIVE_UP or self._is_late():
+                if remedy is Remedy.GIVE_UP or self._clock.is_late():
                     raise NotPushed(error.message) from None
             if remedy is Remedy.WAIT:
-                self._cancel.wait(POLL_S)
+                self._clock.sleep(POLL_S)
 
     @property
     def _local(self) -> str:
@@ -672,12 +462,12 @@ class Push:
             if request.ask_hosts or not refusal.is_certain:
                 warning = f"some hosts may refuse this version: {self._signer_refusal}"
                 return warning if refusal.is_likely else ""
-            if time.monotonic() >= self._began_s + STARTING_S or self._is_late():
+            if self._clock.passed_s >= STARTING_S or self._clock.is_late():
                 raise NotPushed(
                     f"nothing was published: {self._signer_refusal.rstrip('.')}. If the hosts "
                     f"accept this key already, push with --ask-hosts (ask_hosts=True)"
                 )
-            self._cancel.wait(POLL_S)
+            self._clock.sleep(POLL_S)
         return ""
 
     def _serve(
@@ -686,10 +476,10 @@ class Push:
         """Hash and serve. Returns the content, and a call that says how its files have changed."""
 
         def progress(done: int, total: int) -> None:
-            if self._is_late():
+            if self._clock.is_late():
                 raise NotPushed(
-                    f"the time limit of {self._limit_s:g} s passed while the files were hashed; "
-                    f"nothing was published. {MORE_TIME}"
+                    f"the time limit of {self._clock.limit_s:g} s passed while the files were "
+                    f"hashed; nothing was published. {MORE_TIME}"
                 )
             if on_hashed is not None:
                 on_hashed(done, total)
@@ -711,7 +501,9 @@ class Push:
             self._based.add(scanned)
         else:
             self._served, service = content, self._peer.sources.service
-            self._patiently(lambda: service.serve(scanned, self._withdrawn.append, holder=self))
+            self._clock.patiently(
+                lambda: service.serve(scanned, self._withdrawn.append, holder=self)
+            )
             pushed_files.remember(content, scanned)
             if version is None and manifest.size >= BYTES_MIN:  # an old version is no base
                 self._base = self._base_of(scanned, content)
@@ -726,44 +518,40 @@ class Push:
 
     def _base_of(self, scanned: Scanned, content: bytes) -> LeftBase:
         name, previous = self._request.bare_name, None
-        with self._interruptible(), self._until_late(), suppress(P2PError):
-            previous = self._patiently(lambda: self._client.lookup(name))
-        return LeftBase(scanned, content, name, previous, self._about_local, self._is_over)
-
-    def _is_over(self) -> bool:
-        return self._cancel.is_set() or time.monotonic() >= self._began_s + self._limit_s
+        with self._clock.interruptible(), self._clock.until_late(), suppress(P2PError):
+            previous = self._clock.patiently(lambda: self._client.lookup(name))
+        return LeftBase(scanned, content, name, previous, self._about_local, self._clock.is_over)
 
     def _held(
         self, release: Release, found: VersionCopies, show: Callable[[VersionCopies], object]
     ) -> Iterator[VersionCopies]:
         """Wait, and yield each time the copies exist. Ends only by an error."""
-        waiting = Waiting(found, time.monotonic(), self._began_s + self._limit_s)
+        waiting = Waiting(found, self._clock.now_s(), self._clock.until_s)
         shortage: Shortage | None = None
         while True:
             show(found)
-            self._check_cancelled()
-            decision = waiting.next(found, time.monotonic(), "".join(self._withdrawn[:1]))
+            self._clock.check_cancelled()
+            decision = waiting.next(found, self._clock.now_s(), "".join(self._withdrawn[:1]))
             if decision.step is Step.COMMIT:
                 yield found
-                if self._is_late():
+                if self._clock.is_late():
                     raise NotPushed(f"the time limit has passed; {release.left}. {MORE_TIME}")
-            if decision.lacks_hosts and not self._is_late():
+            if decision.lacks_hosts and not self._clock.is_late():
                 shortage = shortage or self._shortage(found)
             elif decision.step is Step.ABORT:
                 raise self._failure(release, found, decision)
             else:
                 shortage = None
-            waited_s = time.monotonic() - self._began_s
-            self._cancel.wait(poll_s(waited_s) if shortage is None else POLL_S)
-            with self._until_late() as late:
+            self._clock.sleep(poll_s(self._clock.passed_s) if shortage is None else POLL_S)
+            with self._clock.until_late() as late:
                 try:
                     remedy = None if shortage is None else shortage.next(self._list_agents())
                     if remedy is Remedy.GIVE_UP:
                         raise self._failure(release, found, decision)
                     if remedy is Remedy.TRY_AGAIN:
                         with suppress(TooFewHosts):  # the next answer shows the same
-                            release.choose_again(self._apart(), time.monotonic())
-                    found = self._with_hosts(lambda: release.poll(time.monotonic()))
+                            release.choose_again(self._apart(), self._clock.now_s())
+                    found = self._with_hosts(lambda: release.poll(self._clock.now_s()))
                 except (Unavailable, OutcomeUnknown, LocalError) as error:
                     if isinstance(error, LocalError) and not late.is_set():
                         raise
@@ -785,16 +573,6 @@ class Push:
             cure = cure.replace(REACHABLE, f"{NO_BASE}. {REACHABLE}")
         staying = taking_the_room(self._client, self._request.bare_name, found.hosts)
         return not_held(found, decision._replace(cure=cure), release.what, release.left, staying)
-
-    def _is_late(self) -> bool:
-        """Return whether the push's time limit has passed. Raises :class:`Cancelled` if the push
-        was cancelled."""
-        self._check_cancelled()
-        return time.monotonic() >= self._began_s + self._limit_s
-
-    def _check_cancelled(self) -> None:
-        if self._cancel.is_set():
-            raise Cancelled(CANCELLED)
 
 
 def _local_agent(named: str | None, answer_s: float) -> dict[str, Any]:

@@ -7,7 +7,7 @@ from typing import Final
 from peer.fetching.sources import Sources
 from peer.support.scratch import scratch_directory
 from peer.transfer.announce.trackers import PeerFinder
-from peer.transfer.download.downloader import DownloadOptions
+from peer.transfer.download.options import DownloadOptions
 from peer.transfer.download.request import FetchRequest
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.errors import P2PError

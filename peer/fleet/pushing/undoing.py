@@ -14,7 +14,7 @@ from typing import Any
 from peer.fleet.pushing import ownership
 from peer.fleet.pushing.request import PushRequest
 from peer.fleet.pushing.withdrawal import Withdrawal
-from peer.transfer.download.downloader import Cancelled
+from peer.transfer.download.errors import Cancelled
 from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.errors import Conflict, Contended, NotFound, OutcomeUnknown, P2PError
 from tracker_raft.fleet.client.release import Release

@@ -16,7 +16,7 @@ from peer.gateways.fsspec.errors import as_os_errors
 from peer.gateways.fsspec.names import VersionEntry
 from peer.gateways.fsspec.scans import version_gone
 from peer.gateways.holds import is_dropped
-from peer.transfer.download.downloader import NoSource
+from peer.transfer.download.errors import NoSource
 from tracker_raft.errors import P2PError
 
 if TYPE_CHECKING:

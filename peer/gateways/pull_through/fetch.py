@@ -38,7 +38,9 @@ from peer.origins.whole import LoneReader, WrongDigest
 from peer.progress import Progress
 from peer.tasks import Cancel, Scope, interrupted_by, wait_for
 from peer.trackers import Trackers
-from peer.transfer.download.downloader import Cancelled, Download, DownloadOptions
+from peer.transfer.download.downloader import Download
+from peer.transfer.download.errors import Cancelled
+from peer.transfer.download.options import DownloadOptions
 from peer.transfer.download.request import FetchRequest
 from tracker_raft.errors import (
     BadRequest,

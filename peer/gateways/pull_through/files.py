@@ -32,7 +32,7 @@ from peer.gateways.pull_through.sent import SentParts
 from peer.origins.files import OriginError, OriginRefused
 from peer.origins.lingering import Lingering, ServedDraft
 from peer.tasks import Jobs, Scope, Slots, wait_for
-from peer.transfer.download.downloader import Cancelled
+from peer.transfer.download.errors import Cancelled
 from tracker_raft.config import MIB
 from tracker_raft.errors import NotFound, P2PError, Refused
 from tracker_raft.origins.client import OriginState, read_origins

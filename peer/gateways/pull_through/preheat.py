@@ -22,7 +22,7 @@ from peer.gateways.pull_through.blob import Blob
 from peer.gateways.pull_through.fetch import FileFetch
 from peer.gateways.pull_through.files import BlobFiles
 from peer.tasks import Cancel, Scope, wait_for
-from peer.transfer.download.downloader import Cancelled
+from peer.transfer.download.errors import Cancelled
 from tracker_raft.errors import P2PError
 from tracker_raft.fleet.protocol.agents import AgentReport
 from tracker_raft.fleet.protocol.failure_codes import FailureCode

@@ -24,7 +24,7 @@ from peer.gateways.s3.listing import Entry, Object, Prefix, common_prefix, in_ke
 from peer.gateways.s3.manifests import Manifests
 from peer.reading.index import Index
 from peer.trackers import Trackers
-from peer.transfer.download.downloader import NoSource
+from peer.transfer.download.errors import NoSource
 from peer.transfer.download.request import Resolved
 from tracker_raft.errors import BadRequest, Forbidden, NotFound, Unavailable
 from tracker_raft.protocol.fields import NAME_BYTES_MAX, check_text, parse_content_hex

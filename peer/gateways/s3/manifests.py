@@ -8,7 +8,8 @@ from peer.gateways.reader import AgentReader
 from peer.reading.index import Index
 from peer.tasks import Scope
 from peer.trackers import Trackers
-from peer.transfer.download.downloader import DownloadOptions, NoSource
+from peer.transfer.download.errors import NoSource
+from peer.transfer.download.options import DownloadOptions
 from peer.transfer.download.request import FetchRequest
 from tracker_raft.protocol.operation import Level
 

@@ -37,6 +37,6 @@ class RelayedPush(Push):
     ) -> tuple[NewFile, Callable[[], str]]:
         relay, service = self._relay, self._peer.sources.service
         self._peer.listen()
-        self._patiently(lambda: self._serving.enter_context(service.serving(relay)))
+        self._clock.patiently(lambda: self._serving.enter_context(service.serving(relay)))
         sizes = relay.manifest.size, len(relay.encoded), relay.manifest.piece_bytes
         return NewFile(self._request.bare_name, relay.id, *sizes), str

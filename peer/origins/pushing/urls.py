@@ -60,7 +60,7 @@ from peer.support.scratch import scratch_directory
 from peer.support.throttle import Throttle
 from peer.tasks import Cancel, Scope
 from peer.tasks.foreign import call_aside, interrupted_after
-from peer.transfer.download.downloader import Cancelled
+from peer.transfer.download.errors import Cancelled
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.errors import (
     BadRequest,

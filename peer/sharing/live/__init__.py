@@ -7,5 +7,5 @@
 * :mod:`.notices` words the warnings about entries that are left out or kept. It is pure.
 * :mod:`.reading` hashes files in short steps, and proves that a file has only grown.
 * :mod:`.beginning` makes the first version, whatever is in use or unreadable.
-* :mod:`.sharing` drives them in the loop of a watched share.
+* :mod:`.policy` drives them for the loop in :mod:`peer.sharing.watcher`.
 """

@@ -27,7 +27,7 @@ from typing import Final
 from peer.content.manifest import content_id
 from peer.content.pieces import Run, Span
 from peer.content.ranges import Ranges
-from peer.files.partials.piece_files import PieceFiles
+from peer.files.deliveries.incoming import IncomingFiles
 from peer.files.source.scan import Scanned, scan
 from peer.limits import DELTA_BYTES_MAX
 from peer.tasks import Cancel
@@ -79,7 +79,7 @@ class DeltaReceiver:
 
     def __init__(
         self,
-        store: PieceFiles,
+        store: IncomingFiles,
         previous: Scanned | None,
         may_read: Callable[[bytes], bool],
         sender: DeltaSender | None,

@@ -10,7 +10,8 @@ This package does not import :mod:`peer.origins`. A download gets the pieces of 
 through a :class:`.interfaces.PieceSource` or a :class:`.downloader.FallbackSource`.
 
 * :mod:`.request` describes what a caller asks for.
-* :mod:`.downloader` runs one download. Read it first.
+* :mod:`.downloader` runs one download, with its :mod:`.options`. Read it first.
+* :mod:`.giving_up` decides when it ends with one of the :mod:`.errors`, and words why.
 * :mod:`.connections` starts and ends the connections. :mod:`.connection` greets the peer of one,
   and :mod:`.pipeline` requests and receives its pieces.
 * :mod:`.pool` keeps the connections that all downloads of one peer share.

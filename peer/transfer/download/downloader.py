@@ -30,23 +30,18 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Protocol
 
-from msgspec import Struct
-
-from peer.content.manifest import Kind, Manifest, content_id, decode
+from peer.content.manifest import Manifest, content_id, decode
 from peer.content.pieces import Run, Span
 from peer.content.ranges import Ranges
+from peer.files.deliveries.incoming import IncomingFiles
 from peer.files.destination import (
-    FreeBytes,
     check_destination,
     exists,
     free_bytes,
     without_delivery,
 )
-from peer.files.partials.leftovers import Relay
-from peer.files.partials.piece_files import PieceFiles
-from peer.files.partials.resume import LocalPieces, RepairablePieces, manifest_to_repair
+from peer.files.partials.resume import RepairablePieces, manifest_to_repair
 from peer.files.partials.writeback import STEP_BYTES, write_back
-from peer.files.source.scanned import Scanned
 from peer.limits import DEFAULT_TUNING, PeerLimits
 from peer.progress import AgentProgress, Fetched, Progress, RateMeter
 from peer.support.counters import DownloadCounts, FetchCounters
@@ -56,8 +51,11 @@ from peer.transfer.download.arriving import Demand
 from peer.transfer.download.connection_owner import IdleConnection, Rebuilt
 from peer.transfer.download.connections import DownloadConnections
 from peer.transfer.download.equal_pieces import Copies
+from peer.transfer.download.errors import Cancelled, NoSource
+from peer.transfer.download.giving_up import TURN_S_MAX, Shortage, Silence
 from peer.transfer.download.interfaces import PieceSource, TrackerView
 from peer.transfer.download.neighbours import Neighbours
+from peer.transfer.download.options import DEFAULTS, DownloadOptions
 from peer.transfer.download.partial_service import PartialService
 from peer.transfer.download.peer_search import PeerSearch
 from peer.transfer.download.peer_table import Outlook, PeerTable
@@ -76,15 +74,12 @@ from peer.transfer.swarm.peers_needed import PIECES_PER_PEER
 from peer.transfer.swarm.scheduler import PieceScheduler
 from peer.transfer.swarm.zone_order import NO_SELECTION, selection_of
 from tracker_raft.errors import BadRequest, Busy, P2PError, Unavailable
-from tracker_raft.protocol import failure_phrases
 from tracker_raft.protocol.fields import ContentId
 from tracker_raft.protocol.records import PeerRecord
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 if TYPE_CHECKING:
-    from peer.files.deliveries.inventory import Inventory
-    from peer.files.deliveries.ownership import Ownership
     from peer.files.live_fetch import LiveFetch
     from peer.transfer.delta.receiving import DeltaReceiver
 
@@ -96,14 +91,6 @@ time that a piece takes."""
 MANY_KNOWN = 32
 """Among this many known peers, a host that is short of CPU time handles events together, once for
 each of its usual delays. A pass for each event would take half of its time."""
-TURN_S_MAX = 1.0
-"""The most that one pass of the supervising loop adds to the peers' time of silence. A longer pass
-means that the process was stopped or the machine suspended, and did not listen."""
-STALL_S = 1.0
-"""The time for which all peers must be silent before the download counts as stalled."""
-BUSY_STALLS = 20
-"""A download waits for busy peers for this many stall time-outs, because a peer can say so for
-ever."""
 ZONE_PART = 1 / 4
 """The most of its stall time-out that a download waits for its zone before it dials far peers."""
 HAND_OVER_PART = 1 / 2
@@ -111,90 +98,6 @@ HAND_OVER_PART = 1 / 2
 TINY_PIECES = 1 / 32
 """A content up to this part of a piece is smaller than the messages that would keep it in a
 zone."""
-TROUBLES_SHOWN_MAX = 5
-LISTEN = "with --insecure, peers behind a router could connect to this machine"
-NO_PEER = (
-    "the trackers know no peer that has these files. Share them again; 'follow --seed' keeps them "
-    "served. If you run agents, start one that has them, or push them again"
-)
-
-
-class NoSource(Unavailable):
-    """No peer served the missing pieces. A repeat helps once one does, and resumes with the pieces
-    that have arrived."""
-
-    code = "no_source"
-    timed_out = False
-    """Whether the stall timeout ended the fetch, so that a longer one may help."""
-    missing: tuple[str, ...] = ()
-    """The files that a live version lacks at its destination, if all the others have arrived."""
-
-
-class Cancelled(P2PError):
-    """The caller has cancelled the call, or closed its peer. A repeated fetch resumes with the
-    pieces that have arrived."""
-
-    code = "cancelled"
-
-
-class DownloadOptions(Struct, frozen=True):
-    """The options that the caller of a download can set."""
-
-    include: Sequence[str] = ()
-    """The patterns that select which files of a directory to fetch
-    (:mod:`peer.content.file_filter`)."""
-    update: bool = False
-    """Whether to replace what is at the destination."""
-    durable: bool = False
-    """Whether to sync the files to disk before they get their final name."""
-    sequential: bool = False
-    """Whether to fetch the pieces in order."""
-    until_s: float | None = None
-    """The deadline of the download, on the monotonic clock."""
-    only_manifest: bool = False
-    """Whether to end as soon as the manifest has arrived (:meth:`Download.list`)."""
-    on_manifest: Callable[[Manifest], object] | None = None
-    """A callback that gets the manifest once, before anything is written. A :class:`P2PError` from
-    it ends the download."""
-    local: LocalPieces | None = None
-    """The source of pieces that are already on this machine, and need not be fetched."""
-    free: FreeBytes | None = None
-    """A function that reports the free disk space, in place of the file system."""
-    previous: Scanned | None = None
-    """An old version, as the base of deltas. With ``update``, the default is the destination."""
-    verify: bool = False
-    """Whether to hash all files again before they get their final name, not only those in doubt."""
-    silent_s: float = 0.0
-    """The time that the fetch had spent without progress before this download
-    (:mod:`time_limits`)."""
-    needs_pieces: Callable[[Manifest], bool] | None = None
-    """A callback that decides from the manifest whether to fetch any piece. It runs after
-    ``on_manifest``. If it returns False, the download ends and writes nothing."""
-    owned: Ownership | None = None
-    """Records what is written, and says which files ``update`` may destroy. Without it, all."""
-    confirm: Callable[[], object] = lambda: None
-    """A callback that runs just before the files get their final name. A :class:`P2PError` from it
-    prevents the rename."""
-    outlasts_withdrawal: bool = False
-    """Whether to retry a peer that has stopped serving the content, instead of giving it up. Its
-    files may be in the middle of an edit."""
-    serves: bool = True
-    """Whether other peers may fetch the pieces that have arrived."""
-    outcome: str = ""
-    """What an error says about the result of a download whose destination is only temporary."""
-    earlier: Sequence[Manifest] = ()
-    """The manifests of versions that this one may resemble, the likeliest first. A peer that has
-    one of them sends only the difference from it. Peers see their ids, so give only published
-    ones."""
-    relay: Relay | None = None
-    """Brings the partial of the version that was given up for this one, and takes this one's."""
-    inventory: Inventory | None = None
-    """What is known about the files at the destination. It learns the new ones."""
-    live: LiveFetch | None = None
-    """It is given for a live version, and learns which files are left out."""
-
-
-DEFAULTS = DownloadOptions()
 
 
 class FallbackSource(Protocol):
@@ -273,7 +176,7 @@ class Download:
         self.arrived = threading.Condition(lock)
         """A condition that is notified when the manifest or a piece arrives, and when the download
         ends."""
-        self.store: PieceFiles | None = None
+        self.store: IncomingFiles | None = None
         self.swarm = PieceScheduler(
             chance,
             sequential=options.sequential,
@@ -309,7 +212,6 @@ class Download:
         self._stalled_s = self._reported_at_s = self._rate_bytes_s = 0.0
         self._checking = self._is_starved = self._has_a_file = False
         self._active_at_s = -math.inf
-        self._hopeless_since_s: float | None = None
 
     @property
     def stopped(self) -> bool:
@@ -470,7 +372,7 @@ class Download:
                 "pieces_doubled": self.swarm.pieces_doubled,
             }
 
-    # -- what connections need (peer.transfer.download.connection_owner.ConnectionOwner) ----------------------------------
+    # -- what connections need (ConnectionOwner) ---------------------------------------------------
 
     def wake(self) -> None:
         self.changed.notify_all()
@@ -553,7 +455,7 @@ class Download:
             if self._options.needs_pieces is not None and not self._options.needs_pieces(manifest):
                 self._end_with(manifest)
                 return
-            store = PieceFiles(
+            store = IncomingFiles(
                 manifest,
                 self.content,
                 self._destination,
@@ -612,7 +514,7 @@ class Download:
             self._scope.cancel.set()
             self.wake()
 
-    def _deltas_for(self, store: PieceFiles) -> DeltaReceiver | None:
+    def _deltas_for(self, store: IncomingFiles) -> DeltaReceiver | None:
         previous = self._options.previous
         replaces = self._options.update and exists(self._destination)
         if self._source is not None or (previous is None and not replaces):
@@ -675,9 +577,9 @@ class Download:
         """Start connections, report progress and check time limits until every needed piece is
         verified, or a live version must do without the rest. Raises the error that ended the
         download."""
-        alive_at_s = self._reported_at_s = turned_at_s = time.monotonic()
-        alive_at_s -= self._options.silent_s
-        payload_bytes, busy_s, outlook = 0, 0.0, Outlook.SOURCE
+        self._reported_at_s = time.monotonic()
+        silence = Silence(self._reported_at_s, self._options.silent_s, self._limits.stall_timeout_s)
+        payload_bytes, outlook = 0, Outlook.SOURCE
         while True:
             with self.changed:
                 if self._manifest_alone is not None:
@@ -689,18 +591,21 @@ class Download:
                 done = self.swarm.done and self._failure is None
                 moment, (gained, travelled) = self._moment(), self._new_bytes()
                 now_payload_bytes = self._connections.payload_bytes
-                hopeless = self._is_hopeless(time.monotonic())
+                hopeless = silence.is_hopeless(
+                    time.monotonic(),
+                    self._search.asked_at_s,
+                    self.swarm.tuning.grace_s,
+                    has_no_source=self._peers.hopeless and not self._works(),
+                )
             self.pass_on()
             now_s = time.monotonic()
-            alive_at_s += max(now_s - turned_at_s - TURN_S_MAX, 0.0)
-            if turned_at_s - alive_at_s > STALL_S:
-                self._stalled_s += now_s - turned_at_s
+            silence.turn(now_s, are_peers_busy=outlook is Outlook.BUSY)
+            if silence.stalled_s:
+                self._stalled_s += silence.stalled_s
                 if self._copies is not None and moment.peers and self.unavailable():
                     self._copies.request(0, self.pieces_max)  # peers may have only the duplicates
             if outlook is Outlook.BUSY:
-                busy_s += min(now_s - turned_at_s, TURN_S_MAX)
-                alive_at_s = self._active_at_s = now_s
-            passed_s, turned_at_s = min(now_s - turned_at_s, TURN_S_MAX), now_s
+                self._active_at_s = now_s
             if done or now_s - self._reported_at_s >= TICK_S:
                 self._reported_at_s = now_s
                 self._rate_bytes_s = travel.update(now_s, travelled)
@@ -708,24 +613,23 @@ class Download:
             if done:
                 return
             if self.last_resort is not None:
-                self.last_resort.look(self, self._scope, now_s - alive_at_s)
+                self.last_resort.look(self, self._scope, silence.seconds)
             if now_payload_bytes != payload_bytes or self._works_here() or self.rereads:
                 self._active_at_s = now_s
             if now_payload_bytes != payload_bytes or self._works():
-                payload_bytes, alive_at_s, busy_s = now_payload_bytes, now_s, 0.0
-            if now_s - alive_at_s > self._limits.progress_timeout_s:
-                self._peers.uses_network = (
-                    True  # the process that uses the network delivers nothing
-                )
+                payload_bytes = now_payload_bytes
+                silence.end()
+            if silence.seconds > self._limits.progress_timeout_s:
+                self._peers.uses_network = True  # the neighbour that uses it delivers nothing
             self._check_deadline(now_s)
-            if busy_s > BUSY_STALLS * self._limits.stall_timeout_s:
-                raise Busy(f"the peers stay busy, so try later: {self._what_is_missing(busy_s)}")
-            is_stalled = now_s - alive_at_s > self._limits.stall_timeout_s
+            if silence.is_busy_too_long:
+                missing = self._shortage().explained(silence.busy_s)
+                raise Busy(f"the peers stay busy, so try later: {missing}")
             if (live := self._options.live) is not None and self._can_finish_in_part():
-                if self._has_waited(live, passed_s) or is_stalled:
+                if self._has_waited(live, silence.passed_s) or silence.is_too_long:
                     return
-            elif hopeless or is_stalled:
-                error = NoSource(self._what_is_missing(now_s - alive_at_s))
+            elif hopeless or silence.is_too_long:
+                error = NoSource(self._shortage().explained(silence.seconds))
                 error.timed_out = not hopeless
                 raise error
 
@@ -822,16 +726,6 @@ class Download:
             return True
         return self._checking or (self.store is not None and self.store.reserving)
 
-    def _is_hopeless(self, now_s: float) -> bool:
-        """Return whether all peers were given up, and the trackers have named no other since."""
-        if not self._peers.hopeless or self._works():
-            self._hopeless_since_s = None
-            return False
-        if self._hopeless_since_s is None:
-            self._hopeless_since_s = now_s
-        asked_since = self._search.asked_at_s > self._hopeless_since_s
-        return asked_since and now_s - self._hopeless_since_s >= self.swarm.tuning.grace_s
-
     def _moment(self) -> Progress:
         return Progress(
             bytes_done=self.swarm.bytes_verified,
@@ -887,39 +781,22 @@ class Download:
         kept = self.store.what_is_kept() if self.store else ""
         return self._options.outcome or f"{self._without_delivery}{kept}"
 
-    def _what_is_missing(self, silent_s: float) -> str:
+    def _shortage(self) -> Shortage:
+        store, advises = self.store, self._options.local is None  # an agent's report stays short
         with self.changed:
-            kept = self.store.what_is_kept() if self.store else ""
-            if self.store is None:
-                missing = "the list of files has not arrived"
-            else:
-                pieces, ranges = self.store.manifest.pieces, self.swarm.missing()
-                missing = f"{ranges.count} of {pieces.count} pieces are missing (numbers {ranges})"
-                if self.store.manifest.kind is Kind.TREE and (files := self._lacking()):
-                    missing = f"{missing} for {files}"
-            troubles = self._peers.troubles()
-            if self.last_resort is not None and self.last_resort.trouble:
-                if not (troubles or kept or self._search.trouble):  # short, for an agent's report
-                    return f"{failure_phrases.NO_PEER} has the files; {self.last_resort.trouble}"
-                troubles.append(self.last_resort.trouble)
-            if self._search.trouble:
-                troubles.append(f"trackers: {self._search.trouble}")
-            if self._peers.unanswered and not self._service.can_be_reached:
-                troubles.insert(0, LISTEN)
-            is_cut_off = self._peers.is_cut_off
-        shown = "; ".join(troubles[:TROUBLES_SHOWN_MAX]) or NO_PEER
-        if is_cut_off and self._options.local is None:
-            with LATE_IMPORT:
-                from tracker_raft.support.net import nat
-            shown = f"{shown}. {nat.for_unreached_peers()}"
-        if self._is_starved and self.store is not None and self._options.local is None:
-            with LATE_IMPORT:
-                from peer.transfer.download.missing_files import remedy
-            shown = f"{shown}. {remedy(self.store.manifest)}"
-        return (
-            f"{failure_phrases.NO_PEER} sent anything for {silent_s:.1f} s: {missing}; "
-            f"{self._outcome()}; {shown}"
-        )
+            return Shortage(
+                manifest=None if store is None else store.manifest,
+                missing=Ranges() if store is None else self.swarm.missing(),
+                files=self._lacking(),
+                outcome=self._outcome(),
+                keeps_pieces=store is not None and store.kept is not None,
+                peer_troubles=self._peers.troubles(),
+                origin_trouble="" if self.last_resort is None else self.last_resort.trouble,
+                tracker_trouble=self._search.trouble,
+                should_listen=bool(self._peers.unanswered) and not self._service.can_be_reached,
+                is_cut_off=advises and self._peers.is_cut_off,
+                is_starved=advises and self._is_starved,
+            )
 
     def __repr__(self) -> str:
         return f"<Download {self.content.hex()[:8]} to {self._destination}, {self.swarm!r}>"

@@ -11,7 +11,8 @@ from typing import Any
 
 from peer.progress import Progress
 from peer.tasks import Cancel
-from peer.transfer.download.downloader import Download, DownloadOptions
+from peer.transfer.download.downloader import Download
+from peer.transfer.download.options import DownloadOptions
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.trust.decision import signers_of
 from tracker_raft.errors import BadRequest

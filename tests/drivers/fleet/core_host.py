@@ -13,7 +13,7 @@ from peer.fleet.store.store import ContentStore
 from peer.progress import Fetched
 from peer.tasks import Scope
 from peer.transfer.announce.lease import PeerLease
-from peer.transfer.download.downloader import NoSource
+from peer.transfer.download.errors import NoSource
 from tracker_raft.versions import NEWEST
 
 

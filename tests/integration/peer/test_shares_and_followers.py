@@ -10,7 +10,7 @@ from fake_client import FakeClient
 from peer import Peer
 from peer.content.file_filter import patterns_of
 from peer.files import failpoints
-from peer.transfer.download.downloader import DownloadOptions
+from peer.transfer.download.options import DownloadOptions
 from peer.transfer.download.request import FetchRequest
 from tracker_raft.errors import BadRequest, LocalError, NotFound
 

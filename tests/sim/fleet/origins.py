@@ -13,8 +13,8 @@ from types import SimpleNamespace
 from unittest.mock import patch
 
 from peer.content.manifest import content_id
+from peer.files.deliveries.incoming import IncomingFiles
 from peer.files.destination import explained
-from peer.files.partials.piece_files import PieceFiles
 from peer.fleet.agent import bound
 from peer.fleet.agent.drafts import adopt_draft, drop_draft
 from peer.gateways.hub.preheat import placed_repositories
@@ -23,7 +23,7 @@ from peer.origins.fetching import Read
 from peer.origins.files import OriginError
 from peer.progress import Fetched
 from peer.tasks import waiting
-from peer.transfer.download.downloader import Cancelled
+from peer.transfer.download.errors import Cancelled
 from tests.sim.fleet.turns import wait_until
 from tests.sim.fleet.versions import PIECE, SIZE
 from tracker_raft.errors import NotFound, P2PError, Refused
@@ -79,7 +79,9 @@ class OriginReader:
 
     def _read(self, version, draft, into, cancel):
         disk = self._host.disk
-        with closing(PieceFiles(version.manifest, draft, into, free=disk.free_bytes)) as arriving:
+        with closing(
+            IncomingFiles(version.manifest, draft, into, free=disk.free_bytes)
+        ) as arriving:
             self._pause(cancel)
             for span in version.spans():
                 if not arriving.has(span.piece):

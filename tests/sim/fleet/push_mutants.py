@@ -27,7 +27,7 @@ def staging_trims(real, table, wanted, *more):
     """The staged version takes one of the places that retention keeps."""
     reply, registry = real(table, wanted, *more), table._registry
     if (history := registry.history(wanted.name)).kept:
-        after = registry._staying(wanted.name, history, reply["file"]["version"])
+        after = registry.retention.staying(wanted.name, history, reply["file"]["version"])
         registry._replace(wanted.name, history, history.highest, after)
     return reply
 

@@ -12,12 +12,12 @@ from contextlib import suppress
 from functools import partial
 from types import SimpleNamespace
 
+from peer.files.deliveries.incoming import IncomingFiles
 from peer.files.destination import explained
-from peer.files.partials.piece_files import PieceFiles
 from peer.limits import PeerLimits
 from peer.progress import Fetched, Progress
 from peer.transfer.announce.lease import PeerLease
-from peer.transfer.download.downloader import Cancelled, NoSource
+from peer.transfer.download.errors import Cancelled, NoSource
 from tests.sim.fleet.turns import wait_until
 from tests.sim.fleet.versions import read
 from tracker_raft.errors import NotTrusted, P2PError
@@ -104,7 +104,7 @@ class Transfers:
             self._wait(fetch, lambda: self._sources(content))
         if not needs_pieces(version.manifest):
             return Fetched(into, ContentId(content), 0, 0.0, 0)
-        arriving = PieceFiles(
+        arriving = IncomingFiles(
             version.manifest, content, into, local=store.pieces, free=store.disk.free_bytes
         )
         try:

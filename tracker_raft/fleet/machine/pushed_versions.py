@@ -87,7 +87,7 @@ class PushedVersions(StatePart):
 
     def overdue_versions(self, registry: Registry, name: str) -> set[int]:
         noted = self.overdue.of(name)
-        return noted and noted & registry.outdated(name)
+        return noted and noted & registry.retention.outdated(name)
 
     def drop_overdue(self, registry: Registry, place: Place) -> int:
         """Drop the overdue versions whose reasons have ended in this entry, each as a change from
@@ -96,14 +96,20 @@ class PushedVersions(StatePart):
         self.overdue.to_review.clear()
         for name, evicted in due:
             self.overdue.put(name, overdue := self.overdue_versions(registry, name))
-            kept, going = registry.versions_of(name), registry.may_go(name, Pressure.RETENTION)
+            kept, going = (
+                registry.versions_of(name),
+                registry.retention.may_go(name, Pressure.RETENTION),
+            )
             if gave_way := {one.version for one in kept if one.content in evicted}:
-                going |= gave_way & registry.may_go(name, Pressure.NEXT_VERSION)
+                going |= gave_way & registry.retention.may_go(name, Pressure.NEXT_VERSION)
             versions = [one for one in kept if one.version in going and one.version in overdue]
             count += len(registry.drop(name, versions, (place[0], place[1] + count)))
         given_up, self.overdue.given_up = self.overdue.given_up, set()
         for name, version in sorted(given_up):
-            kept, going = registry.versions_of(name), registry.may_go(name, Pressure.NEXT_VERSION)
+            kept, going = (
+                registry.versions_of(name),
+                registry.retention.may_go(name, Pressure.NEXT_VERSION),
+            )
             versions = [one for one in kept if one.version == version and version in going]
             if versions and len(kept) > 1:  # else the name would end
                 self._give_up(registry, name, versions[0], (place[0], place[1] + count))

@@ -324,8 +324,12 @@ class PushTable(TimedPart):
             return {"committed": False}
         keep = wanted.keep
         if not is_newest and keep is not None:  # it must not drop what later pushes have asked for
-            asked = registry.versions_kept(history._replace(keep=keep))
-            keep = keep if asked > max(len(history.kept), registry.versions_kept(history)) else None
+            asked = registry.retention.versions_kept(history._replace(keep=keep))
+            keep = (
+                keep
+                if asked > max(len(history.kept), registry.retention.versions_kept(history))
+                else None
+            )
         if self._features.reference_histories:
             parent, descent = _descent(wanted, history, attempt)
             self._set_lineage(name, _lineage_after(wanted, history, number, parent))
@@ -376,7 +380,7 @@ class PushTable(TimedPart):
             registry.tag(tag, by_push=True)
         if keep is not None:
             registry.store(name, registry.history(name)._replace(keep=keep))
-            registry.note_retention(name)
+            registry.retention.note_applied(name)
 
     def _set_lineage(self, name: str, versions: Sequence[Version]) -> None:
         """Store the versions of ``name`` as a function of :mod:`.lineage` has returned them."""

@@ -41,7 +41,7 @@ def create_namespace(op: CreateNamespace, tables: Tables, call: Call) -> Reply:
         if not rules(actor):
             raise Forbidden("only an operator can create a namespace for others; nothing was done")
         owner = tables.access.find(op.owner)
-    has_names = tables.registry.has_names_in(op.namespace)
+    has_names = tables.registry.search.has_names_in(op.namespace)
     tables.namespaces.create(op.namespace, owner, actor, has_names=has_names)
     return {"key": owner, "name": tables.access.name_of(owner)}
 

@@ -125,7 +125,7 @@ def set_own_retention(op: SetOwnRetention, tables: Tables, call: Call) -> Reply:
 def retention_of(op: RetentionOf, tables: Tables, call: Call) -> Reply:
     require_seen(op.name, tables, call)
     history = tables.registry.history(op.name)
-    kept = tables.registry.versions_kept(history)
+    kept = tables.registry.retention.versions_kept(history)
     tagged = {version for _, version in history.tags}
     passing = [one for one in history.kept[:-kept] if one.version not in tagged]
     rooms = tables.fleet.rooms_for(op.name, [*passing, *history.kept[-kept:]], op.agents)
@@ -134,7 +134,7 @@ def retention_of(op: RetentionOf, tables: Tables, call: Call) -> Reply:
 
 @handler
 def dropped(op: ReadDropped, tables: Tables, call: Call) -> Reply:
-    return {"contents": [*filter(tables.registry.is_dropped, op.contents)]}
+    return {"contents": [*filter(tables.registry.retention.is_dropped, op.contents)]}
 
 
 @handler
@@ -174,7 +174,7 @@ def next_versions(op: NextVersions, tables: Tables, call: Call) -> Reply:
 
 @handler
 def list_names(op: List, tables: Tables, call: Call) -> Reply:
-    found = tables.registry.page(op, tables.namespaces.view(call.actor))
+    found = tables.registry.search.page(op, tables.namespaces.view(call.actor))
     return tables.sweep.show(found, call.time_ms)
 
 
@@ -193,7 +193,7 @@ def _by_content(content: bytes, tables: Tables, call: Call) -> Reply:
     ones, because peers serve only content that has a name."""
     sees = tables.namespaces.view(call.actor)
     try:
-        return tables.registry.by_content(content, sees)
+        return tables.registry.search.by_content(content, sees)
     except NotFound:
         if not (staged := tables.registry.staged_with(content, sees)):
             raise

@@ -64,9 +64,10 @@ def _is_hidden(tables: Tables, content: bytes, sees: View) -> bool:
         return not sees(hashed)
     if tables.registry.staged_with(content):
         return not (
-            tables.registry.staged_with(content, sees) or tables.registry.is_seen(content, sees)
+            tables.registry.staged_with(content, sees)
+            or tables.registry.search.is_seen(content, sees)
         )
     drafts = bound.names_of(content) if bound.names else ()
     if drafts and not tables.registry.names_of(content, 1):
         return not any(map(sees, drafts))
-    return tables.registry.is_hidden(content, sees)
+    return tables.registry.search.is_hidden(content, sees)

@@ -2,8 +2,9 @@
 
 * :mod:`.registry` is the table of names. Read it first.
 * :mod:`.record` packs the versions and tags of one name into bytes.
-* :mod:`.retention` says why a version stays, and remembers the dropped ones. :mod:`.backed_up`
-  remembers those of the last backup.
+* :mod:`.search` lists names, and finds those of a content.
+* :mod:`.retention_policy` decides which versions stay. :mod:`.retention` has the reasons, and
+  remembers the dropped versions. :mod:`.backed_up` remembers those of the last backup.
 * :mod:`.removed` remembers the numbers of removed names.
 * :mod:`.conditions` checks what a write requires of a name.
 * :mod:`.release_rules` is the interface of what pushes and rollouts add.

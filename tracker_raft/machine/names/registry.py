@@ -5,7 +5,7 @@ Rules
 * A name has versions 1, 2, 3..., of which the newest ``versions_per_name_max`` are kept. A number
   is never reused. Removing the last version removes the name, and only its numbers are remembered
   (:mod:`~machine.names.removed`).
-* A new version drops those that have no reason to stay (:mod:`~machine.names.retention`).
+* A new version drops those that have no reason to stay (:mod:`~machine.names.retention_policy`).
 * Publishing the newest content again changes nothing, unless it comes with other metadata. That,
   like other content, makes the next version and needs ``replace``.
 * The content id determines size, manifest length and piece length. A publish with the same id and
@@ -27,10 +27,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
-from hashlib import blake2b
 from itertools import islice, repeat
 from operator import itemgetter
-from typing import Any, Final
+from typing import Any
 
 import msgpack
 
@@ -38,7 +37,6 @@ from tracker_raft.config import MachineLimits
 from tracker_raft.errors import BadRequest, Conflict, LimitReached, NotFound
 from tracker_raft.machine.access.accounts import Account, AccountTable
 from tracker_raft.machine.access.namespaces import View
-from tracker_raft.machine.legacy import retention7
 from tracker_raft.machine.names import record as naming
 from tracker_raft.machine.names.backed_up import BackedUp
 from tracker_raft.machine.names.checks import check_files
@@ -59,7 +57,8 @@ from tracker_raft.machine.names.record import (
 )
 from tracker_raft.machine.names.release_rules import ReleaseRules, StagedVersions
 from tracker_raft.machine.names.removed import RemovedNames
-from tracker_raft.machine.names.retention import DroppedContents, Uses, unretained, version_reasons
+from tracker_raft.machine.names.retention_policy import RetentionPolicy
+from tracker_raft.machine.names.search import NameSearch
 from tracker_raft.machine.names.version_info import About, about_of, add_to_wire
 from tracker_raft.machine.part import StatePart
 from tracker_raft.machine.settings import ReplicatedSettings
@@ -70,40 +69,16 @@ from tracker_raft.machine.wide_dict import WideDict, any_in, get_each, set_each
 from tracker_raft.protocol.access import Actor
 from tracker_raft.protocol.batches import NewFile, PublishMany
 from tracker_raft.protocol.changes import TAGGED, UNTAGGED, Place
-from tracker_raft.protocol.deletion_rules import Pressure, Reason, standing
+from tracker_raft.protocol.deletion_rules import Pressure
 from tracker_raft.protocol.fields import split_reference, split_version
-from tracker_raft.protocol.files import List, Publish, Remove
-from tracker_raft.protocol.name_patterns import NamePattern
-from tracker_raft.protocol.namespaces import namespace_of
+from tracker_raft.protocol.files import Publish, Remove
 from tracker_raft.protocol.records import TAGS_MAX, FileRecord
-from tracker_raft.protocol.retention import TRIMMED_MAX, Tag, Untag
+from tracker_raft.protocol.retention import Tag, Untag
 from tracker_raft.protocol.signatures import are_for_first_versions, time_of
 from tracker_raft.versions import Features
 
 Homes = list[dict[str, bytes]]
 """The shard of the name table in which each of several names belongs (:meth:`WideDict.homes`)."""
-
-LOOKUP_FILES_MAX: Final = 1_000
-"""The most records in the reply to a look-up by content, as in a page of ``list``. A content may
-have millions of names; ``more`` says that some were omitted."""
-
-TAG_BYTES_PAGE_MAX: Final = 96 * 1024
-"""The limit on the bytes of tags in a page of ``list``, so that the page fits a frame."""
-HIDDEN_LOOKS_MAX: Final = 10_000
-"""The most names of one content that are examined for a caller who may not see all names. Further
-names are left out."""
-_AFTER_SLASH: Final = "0"
-"""The character after ``/`` in the order of names."""
-_TAG_BYTES: Final = 8
-"""The most bytes that an encoded tag takes besides its text."""
-HISTORY_BYTES_PAGE_MAX: Final = 256 * 1024
-"""Size of the records decoded for a page of ``list``, so that a page takes a few milliseconds. That
-is 1,000 names with two versions each, fewer with sixteen."""
-SEARCH_WORK_PER_ROW: Final = 50
-"""The work (:attr:`NamePattern.work`) that a page of a search may do for each row of its ``limit``.
-It then takes about as long as a full page of a plain listing, and shrinks with it under load."""
-SEARCH_ROWS_MIN: Final = 100
-"""A smaller ``limit`` allows as much work as this one."""
 
 
 class Registry(StatePart):
@@ -129,13 +104,11 @@ class Registry(StatePart):
         publisher."""
         self.backed_up = BackedUp(digest, settings)
         self._features = features
-        self._dropped = DroppedContents(digest)
         self._removed = RemovedNames(digest)
         self._removed_names = self._removed.rows
         self._limits = limits
         self._digest = digest
         self._changes = changes
-        self._settings = settings
         self._unseeded = unseeded
         self.accounts = accounts
         self._staged, self._pushed_names = staged, staged.names
@@ -144,6 +117,18 @@ class Registry(StatePart):
         self._count = 0
         self._names = NameIndex()
         self._contents = ContentIndex()
+        self.search = NameSearch(self._files, self._names, self._contents)
+        self.retention = RetentionPolicy(
+            self.history,
+            self._contents,
+            staged,
+            rules,
+            self.backed_up,
+            settings,
+            limits,
+            features,
+            digest,
+        )
         self._pack = msgpack.Packer(use_bin_type=True).pack
 
     def __len__(self) -> int:
@@ -179,9 +164,9 @@ class Registry(StatePart):
         version = Version.of(history.highest + 1, file, account.id)
         if isinstance(wanted, Publish) and wanted.expected_newest:  # an undo
             version = self._rules.published_again(history, version)
-        stay = self._staying(wanted.name, history, version.version)
+        stay = self.retention.staying(wanted.name, history, version.version)
         self._replace(wanted.name, history, version.version, [*stay, version], drops=True)
-        self.note_retention(wanted.name)
+        self.retention.note_applied(wanted.name)
         return {"file": version.to_wire(wanted.name, history.tags), "created": True}
 
     def about(self, actor: Actor | None, meta: str = "") -> About:
@@ -193,56 +178,22 @@ class Registry(StatePart):
         return self.accounts.of("" if actor is None else actor.key)
 
     @property
-    def versions_max(self) -> int:
-        """The number of versions that a name can have."""
-        return self._limits.versions_per_name_max
-
-    @property
     def _tags_max(self) -> int:
         return TAGS_MAX if self._features.own_retention else self._limits.tags_per_name_max
-
-    def versions_kept(self, history: VersionHistory) -> int:
-        return history.keep or self._settings.versions_kept or self.versions_max
 
     @property
     def index(self) -> int:
         """The index of the log entry whose operation runs."""
         return self._changes.place[0]
 
-    def uses(self, name: str) -> Uses:
-        """Return the versions of ``name`` that pushes and rollouts use."""
-        return self._rules.uses(name, self.history(name)) if any(self._rule_rows) else ()
-
     def _has_rules(self, versions: Sequence[Version]) -> bool:
         """Whether the rules of pushes and rollouts can concern a change of these versions."""
         return any(self._rule_rows) or have_lineage(versions)
 
-    def may_go(self, name: str, pressure: Pressure, newest: int | None = None) -> set[int]:
-        """Return the versions of ``name`` that have no reason to stay under ``pressure``."""
-        history = self.history(name)
-        newest = self.versions_kept(history) if newest is None else newest
-        reasons = version_reasons(history, newest, self.uses(name))
-        return {version for version, why in reasons.items() if not standing(why, pressure)}
-
-    def outdated(self, name: str) -> set[int]:
-        """Return the versions that neither a tag nor the number of versions retains."""
-        history = self.history(name)
-        return {one.version for one in unretained(history, self.versions_kept(history))}
-
-    def note_retention(self, name: str) -> None:
-        """Record that the retention of ``name`` has been applied."""
-        if self._features.reasons and ((outdated := self.outdated(name)) or any(self._rule_rows)):
-            self._rules.retention_applied(name, outdated)
-
-    def surplus(self, name: str) -> list[Version]:
-        """Return the versions of ``name`` that its retention does not keep."""
-        going = self.outdated(name) and self.may_go(name, Pressure.RETENTION)
-        return [one for one in self.versions_of(name) if one.version in going][:TRIMMED_MAX]
-
     def trim(self, name: str, place: Place) -> list[int]:
         """Drop the surplus versions, each as a change from ``place`` on. Return their numbers."""
-        dropped = self.drop(name, self.surplus(name), place)
-        self.note_retention(name)
+        dropped = self.drop(name, self.retention.surplus(name), place)
+        self.retention.note_applied(name)
         return dropped
 
     def drop(
@@ -269,24 +220,6 @@ class Registry(StatePart):
             self.store(name, history._replace(keep=keep))
         return {"changed": is_changed, "dropped": self.trim(name, self._changes.place)}
 
-    def drops_mark(self) -> bytes:
-        """Return a mark that changes when :meth:`is_dropped` may have become true of a content."""
-        state = self._dropped.newest, self.backed_up.state
-        return blake2b(repr(state).encode(), digest_size=8).digest()
-
-    def is_dropped(self, content: bytes) -> bool:
-        """Whether retention has dropped a content, and it is not published or pushed again. What
-        the latest backup needs does not count, because stores free what does."""
-        if content not in self._dropped:
-            return False
-        if standing([Reason.BACKUP] * self.backed_up.needs(content), Pressure.RETENTION):
-            return False
-        return not self.names_of(content, 1) and not self.staged_with(content)
-
-    def former_name(self, content: bytes) -> str:
-        """Return the name under which retention has dropped a content that has no name now."""
-        return "" if self.names_of(content, 1) else self._dropped.name_of(content)
-
     def _check_bound(self, wanted: Publish | NewFile, signature: bytes) -> VersionHistory:
         """The history of a bound name. Raises if ``wanted`` cannot be published under it."""
         history = self._reserved(wanted.name)
@@ -307,7 +240,7 @@ class Registry(StatePart):
                 f"Publish with replace to make it the next version"
             )
         naming.require_next(wanted.name, signature, history)
-        self._staying(wanted.name, history, history.highest + 1)
+        self.retention.staying(wanted.name, history, history.highest + 1)
         return history
 
     def _bind(self, file: NewName, signature: bytes, account: Account) -> dict[str, Any]:
@@ -331,7 +264,7 @@ class Registry(StatePart):
         names = newest is None or (newest.version < version and newest.account != account.id)
         if actor is None or not actor.is_operator or account.operating or account.quota:
             self.accounts.require(account, names, size)  # an operator may have no session yet
-        self._staying(name, history, version)
+        self.retention.staying(name, history, version)
 
     def require_tags(self, name: str, tags: Sequence[str]) -> None:
         """Raise :class:`LimitReached` unless ``name`` has room for these tags too."""
@@ -346,26 +279,10 @@ class Registry(StatePart):
         """Add a version that ``actor`` has staged, after :meth:`require_room`."""
         self._add(name, version._replace(account=self._account_of(actor).id))
 
-    def _staying(self, name: str, history: VersionHistory, version: int) -> Sequence[Version]:
-        """Return the versions that stay when ``version`` is added. If it is not the newest, it
-        displaces none."""
-        if not self._features.own_retention:
-            limits = self.versions_max, self._settings.versions_kept
-            return retention7.staying(name, history, version, *limits, self.uses(name))
-        is_newest = not history.kept or history.kept[-1].version < version
-        newest = self.versions_kept(history) - 1 if is_newest else len(history.kept)
-        if len(history.kept) <= newest:
-            return history.kept
-        if any(self._rule_rows):
-            going = self.may_go(name, Pressure.RETENTION, newest)
-        else:
-            going = {one.version for one in unretained(history, newest)}
-        return [one for one in history.kept if one.version not in going]
-
     def _add(self, name: str, version: Version) -> None:
         """Add a version with a number that was reserved."""
         history = self.history(name)
-        after = sorted([*self._staying(name, history, version.version), version])
+        after = sorted([*self.retention.staying(name, history, version.version), version])
         self._unseeded.forget(version.content)
         if not history.kept:
             self._removed.forget(name)
@@ -376,7 +293,7 @@ class Registry(StatePart):
             self._note_move(name, None)
         self._replace(name, history, max(history.highest, version.version), after, drops=True)
         if after[-1] is version:
-            self.note_retention(name)
+            self.retention.note_applied(name)
 
     def homes(self, names: Sequence[str]) -> Homes | None:
         """Return the table shard of each of these distinct names, for :meth:`bind`. None means that
@@ -541,7 +458,7 @@ class Registry(StatePart):
         """
         index, position = place
         history = self.history(name)
-        may_go = self.may_go(name, Pressure.ROOM)
+        may_go = self.retention.may_go(name, Pressure.ROOM)
         going = [version for version in versions if version in may_go]
         if len(going) == len(history.kept):
             self._changes.place = place
@@ -650,10 +567,7 @@ class Registry(StatePart):
         for content in contents_before:
             if content not in contents_after and self._contents.remove(content, name):
                 self._unseeded.forget(content)
-                is_noted = drops and self._features.own_retention
-                (self._dropped.add if is_noted else self._dropped.forget)(content)
-                if is_noted and self._features.dropped_names:
-                    self._dropped.note_name(content, name)
+                self.retention.note_unnamed(content, name, is_dropped=drops)
         for content in contents_after:
             if content not in contents_before:
                 self._contents.add(content, name)
@@ -709,87 +623,6 @@ class Registry(StatePart):
         history = self._reserved(name)
         return history.highest + 1, history.signed_ms
 
-    def by_content(self, content: bytes, sees: View | None = None) -> dict[str, Any]:
-        """Return the names and versions with ``content`` in name order, without tags. Raises
-        :class:`NotFound`.
-
-        :data:`LOOKUP_FILES_MAX` and :data:`HISTORY_BYTES_PAGE_MAX` limit the reply, and ``more``
-        says whether there may be others. ``sees`` filters the names, and None shows all.
-        """
-        files: list[dict[str, Any]] = []
-        read_bytes = 0
-        names = self._contents.names_of(content)
-        if sees is not None:
-            names = filter(sees, islice(names, HIDDEN_LOOKS_MAX))
-        for name in names:
-            if read_bytes > HISTORY_BYTES_PAGE_MAX:
-                return {"files": files[:LOOKUP_FILES_MAX], "more": True}
-            packed = self._files[name]
-            read_bytes += len(packed)
-            files += naming.holding_to_wire(name, packed, content)
-            if len(files) > LOOKUP_FILES_MAX:
-                break
-        if not files:
-            raise NotFound(f"no name is bound to content {content.hex()}")
-        return {"files": files[:LOOKUP_FILES_MAX], "more": len(files) > LOOKUP_FILES_MAX}
-
-    def is_hidden(self, content: bytes, sees: View) -> bool:
-        """Return whether ``content`` has names, and the caller may see none of them."""
-        return next(self._contents.names_of(content), None) is not None and not self.is_seen(
-            content, sees
-        )
-
-    def is_seen(self, content: bytes, sees: View) -> bool:
-        """Return whether ``content`` has a name that the caller may see."""
-        return any(map(sees, islice(self._contents.names_of(content), HIDDEN_LOOKS_MAX)))
-
-    def _seen_after(self, start: str, *, inclusive: bool, sees: View | None) -> Iterator[str]:
-        """Yield the names from ``start`` on that the caller may see. Hidden namespaces are skipped
-        whole."""
-        names = self._names.after(start, inclusive=inclusive)
-        if sees is None:
-            yield from names
-            return
-        while (name := next(names, None)) is not None:
-            if sees(name):
-                yield name
-            elif "/" in name:
-                names = self._names.after(namespace_of(name) + _AFTER_SLASH, inclusive=True)
-
-    def page(self, wanted: List, sees: View | None = None) -> dict[str, Any]:
-        """Return one page of the names with a prefix, each with its newest version.
-
-        Hidden names add no work to a search and never become its cursor, so the reply is the same
-        as if they did not exist.
-        """
-        start = max(wanted.prefix, wanted.after)
-        files: list[dict[str, Any]] = []
-        tag_bytes = read_bytes = 0
-        pattern, examined = NamePattern(wanted.match) if wanted.match else None, ""
-        work_max = SEARCH_WORK_PER_ROW * max(wanted.limit, SEARCH_ROWS_MIN)
-        for name in self._seen_after(start, inclusive=start != wanted.after, sees=sees):
-            if not name.startswith(wanted.prefix):
-                break
-            full = tag_bytes > TAG_BYTES_PAGE_MAX or read_bytes > HISTORY_BYTES_PAGE_MAX
-            if full or len(files) == wanted.limit or (pattern and pattern.work >= work_max):
-                return {"files": files, "more": True, **({"after": examined} if pattern else {})}
-            examined = name
-            if pattern and not pattern.matches(name):
-                continue
-            packed = self._files[name]
-            read_bytes += len(packed)
-            record = naming.newest_to_wire(name, packed)
-            files.append(record)
-            if "tags" in record:
-                tag_bytes += sum(len(tag) + _TAG_BYTES for tag in record["tags"])
-        return {"files": files, "more": False}
-
-    def has_names_in(self, namespace: str) -> bool:
-        """Whether any name has this first segment."""
-        below = namespace + "/"
-        after = next(self._names.after(below), "")
-        return namespace in self._files or after.startswith(below)
-
     def names_after(self, name: str, limit: int) -> list[str]:
         """Up to ``limit`` names after ``name`` in order; from the first if ``name`` is empty."""
         return list(islice(self._names.after(name or None), limit))
@@ -829,7 +662,7 @@ class Registry(StatePart):
         name."""
         rows = "files", "file", itemgetter(1), self._rows_after
         files = Table(*rows, check_files, self.load, all_rows, self._many_after)
-        return files, *self._dropped.tables(), self._removed.table()
+        return files, *self.retention.dropped.tables(), self._removed.table()
 
     def _rows_after(self, name: str | None) -> Iterator[tuple[str, Row]]:
         for found in self._names.after(name):

@@ -77,7 +77,11 @@ class Sweep(TimedPart):
         self._move("", now_ms)
         self._settings.put(_TRIMMING, int(self._features.requested_trims))
         names = self._registry.names_after("", SLICE_NAMES)
-        going = (f"{name}@v{one.version}" for name in names for one in self._registry.surplus(name))
+        going = (
+            f"{name}@v{one.version}"
+            for name in names
+            for one in self._registry.retention.surplus(name)
+        )
         dropped = [*islice(going, SLICE_REMOVALS)]
         found = {"dropped": dropped, "more": len(names) == SLICE_NAMES or any(going)}
         return {key: value for key, value in found.items() if value}

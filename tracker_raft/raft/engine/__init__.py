@@ -8,4 +8,4 @@
 """
 
 # First, because it undoes what importing PySyncObj does to the module ``socket``.
-from tracker_raft.raft.engine import patched_pysyncobj as library
+from tracker_raft.raft.engine import patched_pysyncobj as patched_pysyncobj

@@ -20,7 +20,7 @@ from waiting import LIMIT_S
 
 from peer import Peer, Progress, assembly
 from peer.cli import display, group, names
-from peer.transfer.download.downloader import NoSource
+from peer.transfer.download.errors import NoSource
 from tracker_raft.protocol.operation import Level
 
 TRACKERS = ["--trackers", "127.0.0.1:1"]

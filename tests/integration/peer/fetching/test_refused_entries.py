@@ -17,7 +17,7 @@ from peer.files.deliveries.ownership import Ownership
 from peer.files.destination import NoSpace, part_path
 from peer.files.live_fetch import LiveFetch, Room
 from peer.files.partials.partial import Partial
-from peer.transfer.download.downloader import NoSource
+from peer.transfer.download.errors import NoSource
 from tracker_raft.errors import LocalError
 
 WORK = {"notes": "one", "figures/a": "a"}

@@ -16,7 +16,7 @@ from waiting import LIMIT_S
 
 from peer import Peer
 from peer.files.destination import part_path
-from peer.transfer.download.downloader import Cancelled
+from peer.transfer.download.errors import Cancelled
 
 SIZE = 1024 * 1024
 

@@ -21,8 +21,9 @@ from peer.files import failpoints
 from peer.files.partials.piece_files import part_path
 from peer.files.source.scan import scan
 from peer.limits import RUN_PIECES_MAX
-from peer.transfer.download.downloader import Download, DownloadOptions
+from peer.transfer.download.downloader import Download
 from peer.transfer.download.interfaces import TrackerView
+from peer.transfer.download.options import DownloadOptions
 from tracker_raft.protocol.records import PeerRecord
 
 FETCH = """

@@ -22,7 +22,7 @@ from peer.following.options import FollowOptions
 from peer.following.replaced import ReplacedInPlace
 from peer.following.serve_policy import ServePolicy
 from peer.transfer.announce.service import SharingService
-from peer.transfer.download.downloader import DownloadOptions
+from peer.transfer.download.options import DownloadOptions
 from peer.transfer.download.request import FetchRequest
 from tracker_raft import Forbidden, LocalError, TrackerClient, Unavailable
 from tracker_raft.testing import kill

@@ -10,7 +10,7 @@ from waiting import LIMIT_S
 
 from peer.gateways.reader import AgentReader
 from peer.gateways.s3.options import S3Options
-from peer.transfer.download.downloader import NoSource
+from peer.transfer.download.errors import NoSource
 
 pytestmark = pytest.mark.full
 

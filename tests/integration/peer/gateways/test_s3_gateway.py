@@ -18,7 +18,7 @@ from peer.gateways import holds
 from peer.gateways.reader import AgentReader
 from peer.gateways.s3 import bucket
 from peer.gateways.s3.options import S3Options
-from peer.transfer.download.downloader import NoSource
+from peer.transfer.download.errors import NoSource
 
 DATA = random.Random(3).randbytes(3_000_000)
 FILES = {"config": b"one", "weights": DATA}

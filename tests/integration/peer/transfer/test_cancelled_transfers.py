@@ -12,7 +12,8 @@ from peer.origins import session
 from peer.origins.files import Interrupted
 from peer.tasks import Cancel, interrupted_by
 from peer.transfer.download.arriving import ArrivingFile
-from peer.transfer.download.downloader import Cancelled, Download
+from peer.transfer.download.downloader import Download
+from peer.transfer.download.errors import Cancelled
 from peer.transfer.download.interfaces import TrackerView
 from tracker_raft.errors import LocalError
 from tracker_raft.protocol.records import PeerRecord

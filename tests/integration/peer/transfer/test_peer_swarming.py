@@ -18,7 +18,7 @@ from waiting import LIMIT_S, wait_until
 
 from peer import Peer
 from peer.files.destination import part_path
-from peer.transfer.download.downloader import NoSource
+from peer.transfer.download.errors import NoSource
 from tracker_raft.errors import BadRequest, LocalError, NotFound
 
 MIB = 1024 * 1024

@@ -15,7 +15,7 @@ import pytest
 from peer_world import World, world_in
 
 from peer.content.manifest import FileEntry, Kind, Manifest, decode
-from peer.files.partials.piece_files import PieceFiles
+from peer.files.deliveries.incoming import IncomingFiles
 from peer.files.source.scan import scan
 from peer.transfer.upload.connection import UploadConnection
 
@@ -135,7 +135,7 @@ def test_a_partial_of_a_hundred_gibibytes_is_taken_up_at_once(tmp_path: Path) ->
     piece_bytes, size = 4 * MIB, 100 * GIB
     hashes = bytes(32 * (size // piece_bytes))
     manifest = Manifest(Kind.FILE, piece_bytes, (FileEntry("", size, False, hashes),))
-    store = PieceFiles(manifest, bytes(32), tmp_path / "copy", free=lambda _: size)
+    store = IncomingFiles(manifest, bytes(32), tmp_path / "copy", free=lambda _: size)
     store._have.add(0, 1)  # else nothing would be kept
     store.close()
     with store.part.open("r+b") as file:
@@ -143,7 +143,7 @@ def test_a_partial_of_a_hundred_gibibytes_is_taken_up_at_once(tmp_path: Path) ->
         file.seek(77 * GIB)
         file.write(b"one piece that has come, and is wrong")
     before = bytes_read()
-    again = PieceFiles(manifest, bytes(32), tmp_path / "copy", free=lambda _: size)
+    again = IncomingFiles(manifest, bytes(32), tmp_path / "copy", free=lambda _: size)
     read = bytes_read() - before
     assert again.verified.count == 0
     again.discard()

@@ -27,13 +27,14 @@ from waiting import LIMIT_S, wait_until
 from peer.content.manifest import content_id
 from peer.content.pieces import Run, Span
 from peer.content.ranges import Ranges
-from peer.files.partials.piece_files import PieceFiles
+from peer.files.deliveries.incoming import IncomingFiles
 from peer.files.source.scan import scan
 from peer.limits import DEFAULT_TUNING, PEER_PROTOCOL_VERSION
 from peer.support import throttle
 from peer.transfer.announce.lease import PeerLease
 from peer.transfer.download import partial_service
-from peer.transfer.download.downloader import Download, NoSource
+from peer.transfer.download.downloader import Download
+from peer.transfer.download.errors import NoSource
 from peer.transfer.download.partial_service import PartialService
 from peer.transfer.protocol import messages
 from peer.transfer.protocol.channel import Channel
@@ -251,7 +252,7 @@ def test_two_damaged_partials_heal_each_other(world: World) -> None:
     with ExitStack() as ends, ThreadPoolExecutor() as pool:
         fetching = []
         for name, damaged in (("a", 3), ("b", 11)):
-            with closing(PieceFiles(manifest, content, world.directory / name)) as store:
+            with closing(IncomingFiles(manifest, content, world.directory / name)) as store:
                 for span in manifest.pieces.spans(0, 16):
                     if span.piece != damaged:
                         store.put([span], data[span.offset :][: span.length])

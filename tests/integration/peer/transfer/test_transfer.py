@@ -29,7 +29,8 @@ from peer.files.source.shared_files import SharedFiles
 from peer.progress import Progress
 from peer.support.boundary import BOUNDARY
 from peer.transfer.download import downloader
-from peer.transfer.download.downloader import Cancelled, Download
+from peer.transfer.download.downloader import Download
+from peer.transfer.download.errors import Cancelled
 from peer.transfer.download.pipeline import DownloadConnection
 from peer.transfer.protocol.messages import Greeting
 from tracker_raft.errors import LocalError

@@ -10,10 +10,10 @@ from copy import replace
 import pytest
 
 from peer.content.manifest import FileEntry, Kind, Manifest
+from peer.files.deliveries.incoming import IncomingFiles
 from peer.files.partials import outside_writes, resume
-from peer.files.partials.leftovers import Relay
 from peer.files.partials.partial import PartialChanged
-from peer.files.partials.piece_files import PieceFiles
+from peer.files.partials.relay import Relay
 
 PIECE = 16 * 1024
 A, B, C = (random.Random(seed).randbytes(3 * PIECE + 5) for seed in range(3))
@@ -40,7 +40,7 @@ class Fetch:
 
     def begin(self, files, manifest=None, **options):
         manifest = manifest or manifest_of(files)
-        return PieceFiles(manifest, manifest.id, self.copy, relay=self.relay, **options)
+        return IncomingFiles(manifest, manifest.id, self.copy, relay=self.relay, **options)
 
     def fill(self, store, files, takes=lambda span: True):
         """Write missing pieces, and return how many."""

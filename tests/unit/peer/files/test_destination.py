@@ -20,6 +20,7 @@ from store_driver import PIECE, fill, listing, make_tree, store_for
 
 from peer.content.manifest import FileEntry, Kind, Manifest, content_id
 from peer.files import final_name, mounts, names, removal
+from peer.files.deliveries.incoming import IncomingFiles
 from peer.files.deliveries.swapping import swap
 from peer.files.destination import (
     check_destination,
@@ -28,7 +29,6 @@ from peer.files.destination import (
 )
 from peer.files.final_name import give_name
 from peer.files.names import check_names, look_alikes
-from peer.files.partials.piece_files import PieceFiles
 from peer.files.source.scan import Scanned, scan
 from tracker_raft.errors import LocalError
 from tracker_raft.support.system import syscalls
@@ -56,7 +56,7 @@ def test_a_path_that_is_too_long_there_is_refused_before_anything_is_made(tmp_pa
     """Broken if a path that fits where it was shared fails in the middle where it is fetched."""
     manifest = tree_of("/".join(["d" * 200] * 20))
     with pytest.raises(LocalError, match=r"has 4019 bytes, a path in .* may have \d+; nothing"):
-        PieceFiles(manifest, content_id(manifest.encode()), tmp_path / ("c" * 100))
+        IncomingFiles(manifest, content_id(manifest.encode()), tmp_path / ("c" * 100))
     assert listing(tmp_path) == []
 
 
@@ -86,7 +86,7 @@ def test_directories_collide_as_well() -> None:
 # -- replacing what is there ----------------------------------------------------------------------
 
 
-def stored(scanned: Scanned, copy: Path, **options: object) -> PieceFiles:
+def stored(scanned: Scanned, copy: Path, **options: object) -> IncomingFiles:
     store = store_for(scanned, copy, update=True, **options)
     missing = [start for start, _ in store.wanted if not store.has(start)]
     assert missing or scanned.manifest.pieces.count == 0 or store.complete

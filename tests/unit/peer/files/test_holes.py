@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 
 from peer.content.manifest import content_id
+from peer.files.deliveries.incoming import IncomingFiles
 from peer.files.deliveries.inventory import Inventory
 from peer.files.holes import ZeroPieces, write_sparse, zero_hash
-from peer.files.partials.piece_files import PieceFiles
 from peer.files.partials.resume import pieces_below
 from peer.files.source import scan as scan_module
 from peer.files.source.hash_cache import stamps_of
@@ -39,14 +39,14 @@ def _holes(tmp_path: Path) -> None:
         pytest.skip("this file system has no holes")
 
 
-def store_for(scanned: Scanned, path: Path, **options: int) -> PieceFiles:
+def store_for(scanned: Scanned, path: Path, **options: int) -> IncomingFiles:
     encoded = scanned.manifest.encode()
-    return PieceFiles(
+    return IncomingFiles(
         scanned.manifest, content_id(encoded), path, free=lambda _: options.get("free", 2**40)
     )
 
 
-def finish(store: PieceFiles, source: Path) -> list[int]:
+def finish(store: IncomingFiles, source: Path) -> list[int]:
     """Bring what it lacks; the pieces that it lacked."""
     lacked = []
     for start, end in store.wanted:

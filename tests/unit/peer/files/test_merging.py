@@ -8,8 +8,8 @@ import pytest
 from peer.content.manifest import content_id
 from peer.files import failpoints, final_name
 from peer.files.deliveries.delivered_versions import WrittenVersions
+from peer.files.deliveries.incoming import IncomingFiles
 from peer.files.deliveries.ownership import Ownership
-from peer.files.partials.piece_files import PieceFiles
 from peer.files.source.scan import scan
 from peer.fleet.store.copying import copy_out
 from tracker_raft.errors import LocalError
@@ -43,7 +43,7 @@ def update(request, tmp_path):
         if request.param != "fetch":
             copy_out(scanned, destination, link=request.param == "link", **how)
             return
-        store = PieceFiles(manifest, content_id(manifest.encode()), destination, **how)
+        store = IncomingFiles(manifest, content_id(manifest.encode()), destination, **how)
         try:
             for start, end in store.wanted:
                 for span in manifest.pieces.spans(start, end - start):

@@ -8,7 +8,7 @@ import pytest
 
 from peer.files.partials.partial import BeingFetched
 from peer.support.counters import DownloadCounts, FetchCounters
-from peer.transfer.download.downloader import Cancelled, NoSource
+from peer.transfer.download.errors import Cancelled, NoSource
 from tracker_raft.errors import LocalError
 
 

@@ -122,7 +122,7 @@ class Eviction:
         """Return what the eviction of a copy would cost. Only the record of a drop makes it a
         leftover, because the trackers may be new, or restored from an old backup."""
         reasons = {one for some in self.reasons(peer, content, arriving).values() for one in some}
-        least = Rank.LEFTOVER if self._registry.is_dropped(content) else Rank.DUPLICATE
+        least = Rank.LEFTOVER if self._registry.retention.is_dropped(content) else Rank.DUPLICATE
         return worth_of(reasons, Worth(least))
 
     def _asked(self, peer: str, content: bytes) -> tuple[dict[str, None], int]:
@@ -160,7 +160,9 @@ class Eviction:
         @cache
         def of_name(name: str) -> dict[int, set[Reason]]:
             history = registry.history(name)
-            return version_reasons(history, registry.versions_kept(history), registry.uses(name))
+            return version_reasons(
+                history, registry.retention.versions_kept(history), registry.retention.uses(name)
+            )
 
         for content in contents:
             for versioned, reasons in self.reasons(peer, content).items():
@@ -172,12 +174,14 @@ class Eviction:
         self, name: str, content: bytes, arriving: bytes, host: Copy, peer: str
     ) -> Iterator[tuple[str, Copy, set[Reason]]]:
         registry, history = self._registry, self._registry.history(name)
-        newest = later = registry.versions_kept(history)
+        newest = later = registry.retention.versions_kept(history)
         if (push := self._push(name, arriving)) is not None:
             after = history if push.keep is None else history._replace(keep=push.keep)
-            later = registry.versions_kept(after) - (not history.has(push.version))
+            later = registry.retention.versions_kept(after) - (not history.has(push.version))
         # Only the last copy has the reasons of its version, and those of a rollout are costly.
-        now = version_reasons(history, newest, registry.uses(name) if host.is_last else ())
+        now = version_reasons(
+            history, newest, registry.retention.uses(name) if host.is_last else ()
+        )
         then, expendable = version_reasons(history, later, ()), self._expendable(name, push)
         for one in (o.record(name, ()) for o in history.kept if o.content == content):
             is_settled = self._pushed.attempts.running(name, one.version) is None
@@ -196,9 +200,11 @@ class Eviction:
         if push is None or push.version <= history.kept[-1].version:
             return self._pushed.overdue_versions(registry, name)
         after = history if push.keep is None else history._replace(keep=push.keep)
-        stored = registry.versions_kept(history)
+        stored = registry.retention.versions_kept(history)
         now = version_reasons(history, stored, ())
-        then = version_reasons(history, max(stored, registry.versions_kept(after)) - 1, ())
+        then = version_reasons(
+            history, max(stored, registry.retention.versions_kept(after)) - 1, ()
+        )
         dropped = {version for version in then if not then[version]}
         newest = descent_in(history.kept[-1].about)
         if newest.bare_job and not newest.stands_for:  # a tag's undo leaves the bare name its work

@@ -179,7 +179,11 @@ def reasons(op: ReadReasons, tables: Tables, call: Call) -> Reply:
 @handler
 def inherited(op: ReadInherited, tables: Tables, call: Call) -> Reply:
     sees, registry = tables.namespaces.view(call.actor), tables.registry
-    if sees is None or registry.is_seen(op.content, sees) or registry.staged_with(op.content, sees):
+    if (
+        sees is None
+        or registry.search.is_seen(op.content, sees)
+        or registry.staged_with(op.content, sees)
+    ):
         return {"inherited": tables.placements.copies.checks.inherited(op.content)}
     return {"inherited": ""}
 

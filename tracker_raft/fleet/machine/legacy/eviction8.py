@@ -73,7 +73,7 @@ class Eviction8:
             return False
         history, demands = registry.history(names[0]), state.demands.of_content(content)
         own, *equal = (one for one in history.kept if one.content == content)
-        by_policy = history.kept[-registry.versions_kept(history) :] if demands else ()
+        by_policy = history.kept[-registry.retention.versions_kept(history) :] if demands else ()
         is_tagged = any(at == own.version for _, at in history.tags)
         if equal or is_tagged or own in by_policy or own.version not in ways:
             return False

@@ -32,7 +32,7 @@ class Eviction9(Eviction):
 
     def _resists(self, name: str, number: str, reasons: set[Reason]) -> bool:
         """Whether a last copy stays for a push, although it would give way to a release."""
-        is_earlier_good = (int(number), Reason.SURPLUS) in self._registry.uses(name)
+        is_earlier_good = (int(number), Reason.SURPLUS) in self._registry.retention.uses(name)
         return is_earlier_good or Reason.ONLY_SOURCE in reasons
 
     def _is_pushed_to(self, peer: str) -> bool:

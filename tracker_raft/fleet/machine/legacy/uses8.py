@@ -34,9 +34,9 @@ def _for_releases(
     running = {version for one in rollouts if one.is_limited for version in one.versions}
     coming, history = table.coming(name), registry.history(name)
     untagged = {one.version for one in history.kept} - {version for _, version in history.tags}
-    room = registry.versions_max - 1 - (len(history.kept) - len(untagged))
+    room = registry.retention.versions_max - 1 - (len(history.kept) - len(untagged))
     if features.earlier_good:
         good += [one.good.before for one in rollouts if one.good and one.good.before]
-        room = registry.versions_max
+        room = registry.retention.versions_max
     by_need = dict.fromkeys([*good, *sorted(coming | running, reverse=True)])
     return {*good, *[version for version in by_need if version in untagged][: max(room, 0)]}

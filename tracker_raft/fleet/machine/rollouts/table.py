@@ -783,7 +783,9 @@ class RolloutTable(Servers):
         coming = self.coming(name) - targets
         running = coming.union(*map(self.review.machines.running, rollouts))
         tagged = running & {version for _, version in history.tags}
-        others = sorted(filter(history.has, running - tagged))[-self._registry.versions_max :]
+        others = sorted(filter(history.has, running - tagged))[
+            -self._registry.retention.versions_max :
+        ]
         if self._features.room_for_pushes:  # a gone host has a copy of its own
             running = coming.union(targets, tagged, *map(self.review.machines.attended, rollouts))
         for version in (*sorted(tagged), *others):

@@ -14,7 +14,7 @@ from peer.fleet.agent_socket.location import silence_beside
 from peer.fleet.fetching import tracker_silence
 from peer.fleet.fetching.tracker_silence import UNASKED_MAX_S, UNASKED_MIN_S, TrackerSilence
 from peer.transfer.download import request
-from peer.transfer.download.downloader import DownloadOptions
+from peer.transfer.download.options import DownloadOptions
 from tracker_raft.errors import NoLeader, NotFound
 
 

@@ -20,7 +20,7 @@ from store_driver import make_tree
 from peer.files import failpoints
 from peer.files.source.scan import scan
 from peer.fleet.store.store import ContentStore
-from peer.transfer.download.downloader import DownloadOptions
+from peer.transfer.download.options import DownloadOptions
 
 TURNOVER = """
 import sys

@@ -34,7 +34,7 @@ from peer.origins.opening import open_origin
 from peer.origins.patience import in_loop
 from peer.origins.pushing.urls import UrlPublication
 from peer.tasks import Cancel, interrupted_by
-from peer.transfer.download.downloader import Cancelled
+from peer.transfer.download.errors import Cancelled
 from tracker_raft.client.transport.deadline import Deadline
 
 pytestmark = pytest.mark.full

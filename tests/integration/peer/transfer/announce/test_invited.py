@@ -22,7 +22,7 @@ from waiting import LIMIT_S, wait_until
 from peer import Peer
 from peer.progress import Progress
 from peer.transfer.announce.invited import CONNECTING_HOST_MAX
-from peer.transfer.download.downloader import LISTEN
+from peer.transfer.download.giving_up import LISTEN
 from peer.transfer.protocol.messages import Have, Invited
 from peer.transfer.swarm import budget
 from tracker_raft.config import Address

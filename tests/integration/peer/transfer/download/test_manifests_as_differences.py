@@ -18,7 +18,7 @@ from peer import Download, Peer
 from peer.content.manifest import Manifest
 from peer.sharing import settling
 from peer.transfer.download import connection
-from peer.transfer.download.downloader import DownloadOptions
+from peer.transfer.download.options import DownloadOptions
 from peer.transfer.download.request import FetchRequest
 from peer.transfer.protocol.channel import Channel
 from peer.transfer.protocol.messages import GetManifest

@@ -222,7 +222,7 @@ def test_a_fetch_outwaits_a_seeder_that_refuses_handshakes(pair, accepted, tmp_p
 def test_a_peer_that_is_busy_for_ever_ends_the_fetch_with_busy(world, monkeypatch):
     monkeypatch.setattr(Admission, "is_rushed", lambda *_: True)
     content = world.seed(world.random_file(1))
-    monkeypatch.setattr("peer.transfer.download.downloader.BUSY_STALLS", 0.001)
+    monkeypatch.setattr("peer.transfer.download.giving_up.BUSY_STALLS", 0.001)
     with pytest.raises(Busy, match="stay busy"):
         world.fetch(content, limits=replace(QUICK, stall_timeout_s=60))
 

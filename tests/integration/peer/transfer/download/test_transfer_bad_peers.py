@@ -22,7 +22,7 @@ from peer.files.source.scan import SourceFile, scan
 from peer.files.source.shared_files import SharedFiles
 from peer.limits import DEFAULT_TUNING
 from peer.progress import Fetched
-from peer.transfer.download.downloader import NoSource
+from peer.transfer.download.errors import NoSource
 from peer.transfer.protocol import messages
 from peer.transfer.protocol.messages import GetManifest, GetPieces
 from peer.transfer.swarm.known_peers import FRUITLESS_MAX

@@ -9,7 +9,7 @@ from in_memory import tmp_path as tmp_path
 from peer.files.destination import NoSpace, explained
 from peer.fleet.agent.causes import code_of
 from peer.fleet.store.refusal import NoRoom
-from peer.transfer.download.downloader import NoSource
+from peer.transfer.download.errors import NoSource
 from tracker_raft import FailureCode
 from tracker_raft.client.trust.decision import UntrustedSigner
 from tracker_raft.errors import LocalError, NotTrusted

@@ -11,7 +11,7 @@ from virtual_runner import Pending
 from peer.fleet.agent.reconciler import SOURCELESS_S
 from peer.fleet.store.store import ContentStore
 from peer.following.version_choice import Course, Seen, next_course
-from peer.transfer.download.downloader import Cancelled
+from peer.transfer.download.errors import Cancelled
 from tracker_raft.errors import LocalError, NotTrusted
 from tracker_raft.fleet.protocol.rollouts import ReportSwitch
 from tracker_raft.fleet.protocol.turns import SwitchState, TurnStep

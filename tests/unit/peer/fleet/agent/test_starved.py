@@ -8,7 +8,7 @@ from peer.content.ranges import Ranges
 from peer.fleet.agent import starved
 from peer.fleet.agent.fetches import ContentFetch
 from peer.progress import Progress
-from peer.transfer.download.downloader import NoSource
+from peer.transfer.download.errors import NoSource
 
 
 @pytest.mark.parametrize(

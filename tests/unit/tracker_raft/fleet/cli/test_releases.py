@@ -12,7 +12,7 @@ from machine_driver import publish
 from peer.fleet.fetching.bad_releases import warn_of_bad_release
 from peer.fleet.pushing.undoing import check_cluster
 from peer.progress import Fetched
-from peer.transfer.download.downloader import DownloadOptions
+from peer.transfer.download.options import DownloadOptions
 from peer.transfer.download.request import FetchRequest
 from tracker_raft import Conflict, errors
 

@@ -10,7 +10,7 @@ from machine_driver import Driver, content, publish
 from tracker_raft.config import MachineLimits
 from tracker_raft.errors import NotFound
 from tracker_raft.machine.names import registry
-from tracker_raft.machine.names.registry import HISTORY_BYTES_PAGE_MAX, LOOKUP_FILES_MAX
+from tracker_raft.machine.names.search import HISTORY_BYTES_PAGE_MAX, LOOKUP_FILES_MAX
 from tracker_raft.protocol.files import List, Lookup
 from tracker_raft.protocol.retention import Tag
 

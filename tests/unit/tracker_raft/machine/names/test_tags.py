@@ -10,7 +10,7 @@ from machine_driver import Driver, content, publish, publish_many
 from tracker_raft.config import MachineLimits
 from tracker_raft.errors import BadRequest, NotFound
 from tracker_raft.machine.names.history import unpack
-from tracker_raft.machine.names.registry import TAG_BYTES_PAGE_MAX
+from tracker_raft.machine.names.search import TAG_BYTES_PAGE_MAX
 from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.protocol.changes import Change
 from tracker_raft.protocol.fields import split_reference
