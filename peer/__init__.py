@@ -53,12 +53,12 @@ from typing import TYPE_CHECKING
 from tracker_raft.support import exports
 
 if TYPE_CHECKING:
-    from peer.api import fetch as fetch
-    from peer.api import follow as follow
-    from peer.api import list_files as list_files
-    from peer.api import open as open
-    from peer.api import path as path
-    from peer.api import share as share
+    from peer.api.fetching import fetch as fetch
+    from peer.api.fetching import list_files as list_files
+    from peer.api.functions import follow as follow
+    from peer.api.functions import open as open
+    from peer.api.functions import path as path
+    from peer.api.functions import share as share
     from peer.async_peer import AsyncFile as AsyncFile
     from peer.async_peer import AsyncPeer as AsyncPeer
     from peer.content.manifest import FileEntry as FileEntry
@@ -92,7 +92,8 @@ else:
     __getattr__, __dir__, __all__ = exports.attach(
         __name__,
         {
-            "peer.api": "fetch follow list_files open path share",
+            "peer.api.fetching": "fetch list_files",
+            "peer.api.functions": "follow open path share",
             "peer.async_peer": "AsyncFile AsyncPeer",
             "peer.content.manifest": "FileEntry Kind Manifest Symlink",
             "peer.fetching.folder_search": "FoundFile FoundFiles",

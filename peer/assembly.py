@@ -24,7 +24,6 @@ from peer.fleet.fetching.source import AgentAndStore
 from peer.fleet.following import fork_hooks  # noqa: F401 it registers them before the program's
 from peer.limits import PeerLimits
 from peer.origins.source import OriginSource
-from peer.progress import Fetched
 from peer.support.collector import close_outside_collector
 from peer.support.counters import FetchCounters
 from peer.tasks import Scope
@@ -43,7 +42,6 @@ from tracker_raft.support.system.late_imports import LATE_IMPORT
 from tracker_raft.support.system.this_machine import host_name
 
 if TYPE_CHECKING:
-    from peer.following.subscription import Following
     from peer.reading.opening import Opener
     from peer.transfer.monitoring import PeerMonitoring
     from tracker_raft.support.http.port import Handler
@@ -132,7 +130,8 @@ class PeerParts:
         self.fetcher = Fetcher(
             Resolver(trackers, signed_by, self.host, scope), sources, self.origins
         )
-        self._openers: dict[int, Opener] = {}
+        self.openers: dict[int, Opener] = {}
+        """What opens files in each process, by its id. :mod:`peer.opening` makes them."""
 
     def _serve_http(self, bind: str, counters: FetchCounters) -> PeerMonitoring:
         # Imported here: it loads libraries that others do not need.
@@ -165,17 +164,6 @@ class PeerParts:
         if self.monitoring is not None:
             self.monitoring.add_pages(handle)
 
-    def opener(self) -> Opener:
-        """Return what opens files in this process. A forked process gets its own, because it cannot
-        use the threads of its parent."""
-        if (opener := self._openers.get(os.getpid())) is None:
-            with LATE_IMPORT:
-                from peer.reading.opening import Opener  # most programs open nothing
-            made = Opener(self.fetcher, self.local)
-            if (opener := self._openers.setdefault(os.getpid(), made)) is not made:
-                made.close()
-        return opener
-
     def close(self) -> None:
         """End the running calls, and then close the parts, as :meth:`peer.peer.Peer.close` says."""
         if self.process == os.getpid():
@@ -187,7 +175,7 @@ class PeerParts:
         if self.monitoring is not None:
             self.monitoring.close()
         self.origins.stop_serving()
-        if (opener := self._openers.pop(self.process, None)) is not None:
+        if (opener := self.openers.pop(self.process, None)) is not None:
             opener.release()
         self.service.close()
         self.scope.close()
@@ -199,20 +187,6 @@ class PeerParts:
         if self.owns_trackers:
             self.owns_trackers = False
             self.trackers.close()
-
-
-def subscriber_for(
-    load: Callable[[Fetched], object] | None, children: bool
-) -> Callable[..., Following]:
-    """Return the function that builds a subscriber: the fleet's if it has a ``load`` function. It
-    is imported here, because most programs follow nothing."""
-    if load is None:
-        with LATE_IMPORT:
-            from peer.following.start import iterator
-        return iterator
-    with LATE_IMPORT:
-        from peer.fleet.following.server import server_iterator
-    return partial(server_iterator, load, children)
 
 
 def new_peer_id() -> str:

@@ -10,6 +10,7 @@ from contextlib import contextmanager
 from functools import partial
 from typing import TYPE_CHECKING, ClassVar, NoReturn, Self, cast
 
+from peer import preloading
 from peer.assembly import PeerParts, new_peer_id
 from peer.content.file_filter import patterns_of
 from peer.content.manifest import Manifest
@@ -251,6 +252,8 @@ class FetchingPeer:
         include = patterns_of(include, exclude)
         if seed and include:
             raise BadRequest("a part of a directory cannot be seeded; fetch all of it")
+        if seed:
+            preloading.for_share()
         until_s = until(deadline_s)
         request = FetchRequest(
             text_of(name_or_id),

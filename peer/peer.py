@@ -21,20 +21,37 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from peer.assembly import subscriber_for
+from peer import preloading
 from peer.content.file_filter import pattern_for
 from peer.fetching.calls import content_of, ends_at_close, text_of
+from peer.fetching.folder_search import search
+from peer.files.deliveries.records import note_shared
+from peer.files.source import scan
+from peer.files.source.offered import list_path
 from peer.files.source.scanned import HashProgress
+from peer.files.source.selection import Selection
+from peer.files.source.shareable import check_each
 from peer.fleet.calls import FleetCalls
 from peer.fleet.kept_names import KeptNames
 from peer.following.subscription import Following
+from peer.opening import opener_of
 from peer.progress import Fetched, Progress
+from peer.reading.file_object import SeekableFile
 from peer.sharing.live.policy import LivePolicy
 from peer.sharing.watched_share import Start
 from peer.sharing.watcher import Watcher
 from peer.sharing.whole_policy import WholePolicy
+from peer.subscribers import subscriber_for
+from peer.transfer.announce import sources
 from peer.transfer.announce.other_seeders import COPIES_POLL_S, await_copies
-from peer.transfer.announce.publishing import Shared
+from peer.transfer.announce.publishing import (
+    Shared,
+    check_expect,
+    publish_each,
+    publish_one,
+    shared_by,
+    version_meant,
+)
 from peer.transfer.download.options import DownloadOptions
 from peer.transfer.download.request import FetchRequest, ResolvedRequest, until
 from tracker_raft.client.references import Reference, record_of, reference_of
@@ -49,7 +66,6 @@ from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.arguments import Duration, checked, checked_methods, in_seconds
 from tracker_raft.support.awaiting import Polls, run_polls
 from tracker_raft.support.system.cancel import interrupted_by, interrupting
-from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 if TYPE_CHECKING:
     from peer.fetching.folder_search import FoundFiles
@@ -211,23 +227,13 @@ class Peer(FleetCalls):
             ...     shared = one.share("model.bin", "models/b")
             ...     one.wait_for_copies(shared.content, 1, deadline_s="1s")
         """
-        with LATE_IMPORT:  # many programs only fetch
-            from peer.files.deliveries.records import note_shared
-            from peer.files.source import scan
-            from peer.files.source.selection import Selection
-            from peer.transfer.announce import sources
-            from peer.transfer.announce.publishing import (
-                check_expect,
-                publish_one,
-                shared_by,
-                version_meant,
-            )
         of_record = None if name is None else content_of(name)
         name = check_new_name(scan.share_name(path)) if name is None else reference_of(name)
         selection = Selection(include, exclude)
         if expect is not None:
             check_expect(self.client, name, expect)
             replace = True
+        preloading.for_share()
         note_shared(path)
         if watch or live:
             watcher = Watcher(
@@ -342,15 +348,9 @@ class Peer(FleetCalls):
             >>> with peer.Peer() as one:
             ...     shards = one.share_each("shards", "data/")
         """
-        with LATE_IMPORT:
-            from peer.files.deliveries.records import note_shared
-            from peer.files.source import scan
-            from peer.files.source.offered import list_path
-            from peer.files.source.selection import Selection
-            from peer.files.source.shareable import check_each
-            from peer.transfer.announce.publishing import publish_each, shared_by
         checked_meta(meta)
         address = self._parts.service.start().address
+        preloading.for_share()
         note_shared(directory)
         listing = list_path(directory, follow_links, Selection(include, exclude))
         check_each(prefix, listing.kind, listing.files, listing.links)
@@ -625,12 +625,10 @@ class Peer(FleetCalls):
         on_close: Callable[[], object] | None,
         on_demand: bool,
     ) -> VersionFile:
-        with LATE_IMPORT:
-            from peer.reading.file_object import SeekableFile  # most programs open nothing
 
         def opened(version: ResolvedRequest) -> VersionFile:
             with interrupted_by(version.cancel):
-                return self._parts.opener().open(version, path, on_demand=on_demand)
+                return opener_of(self._parts).open(version, path, on_demand=on_demand)
 
         with self._fetcher.work.interruptible_call():
             request = dataclasses.replace(request, cancel=interrupting())
@@ -673,7 +671,5 @@ class Peer(FleetCalls):
             ...     for file in one.find_files("team/", match="budget").files:
             ...         print(file.record.name, file.path)
         """
-        with LATE_IMPORT:
-            from peer.fetching.folder_search import search  # few programs search
         records = [*self.client.files(prefix)]
         return search(self._fetcher.sources, records, match or "", in_seconds(stall_timeout_s))

@@ -1,7 +1,9 @@
 """A library for clusters of trackers, which record which files exist and which peers serve them.
 
-The trackers replicate their state with Raft, so a cluster works while most of them run. The package
-``peer`` is the other half of the library, and moves the files.
+The trackers replicate their state with Raft, so a cluster works while most of them run. Raft comes
+from PySyncObj: ``raft.engine.engine.Engine`` is the ``SyncObj``, and applies each committed entry
+to ``machine.tracker_machine.TrackerMachine``. The package ``peer`` is the other half of the
+library, and moves the files.
 
 Most programs need two names::
 

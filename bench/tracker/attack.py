@@ -42,7 +42,7 @@ from bench.harness import measure
 from bench.harness.children import End
 from bench.tracker.attackers import KINDS
 from peer import Shared, share
-from peer.api import fetch
+from peer.api.fetching import fetch
 from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.cluster.local import Cluster
 from tracker_raft.cluster.state import Layout

@@ -13,7 +13,12 @@ import click
 
 from tracker_raft.cli.common import check_no_path
 from tracker_raft.errors import BadRequest, LocalError
-from tracker_raft.protocol.fields import check_new_name, parse_content_hex, split_reference
+from tracker_raft.protocol.fields import (
+    check_new_name,
+    check_no_join_token,
+    parse_content_hex,
+    split_reference,
+)
 from tracker_raft.support.system.streams import as_text
 
 Callback = Callable[[click.Context, click.Parameter, Any], Any]
@@ -36,11 +41,11 @@ def checked(*checks: Callable[[Any], object]) -> Callback:
 
 
 def check_name_or_id(text: str) -> None:
+    check_no_join_token(text)
     if "://" in text:
         raise BadRequest(
             "this is a URL, not a name. Give it a name with 'p2p-cluster publish NAME --origin "
-            "URL', "
-            "then use NAME"
+            "URL', then use NAME"
         )
     check_no_path(text)
     if parse_content_hex(text) is None:

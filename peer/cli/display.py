@@ -45,6 +45,12 @@ def progress(what: str, *, quiet: bool = False) -> Iterator[Update]:
         yield _lines(what)
 
 
+def load_bar() -> None:
+    """Load the progress bar now, for a command that may first show it after an upgrade."""
+    if sys.stderr.isatty():
+        import peer.cli.bar  # noqa: F401
+
+
 @contextmanager
 def _bar(what: str) -> Iterator[Update]:
     from peer.cli.bar import bars_on_stderr  # only a terminal pays for importing rich

@@ -8,9 +8,9 @@ from typing import Any
 
 import click
 
-from peer import following
+from peer import preloading
 from peer.cli.checks import checked
-from peer.cli.display import ProgressDisplay, print_fetched
+from peer.cli.display import ProgressDisplay, load_bar, print_fetched
 from peer.cli.live_changes import LiveChanges
 from peer.cli.options import (
     agent_option,
@@ -24,6 +24,7 @@ from peer.cli.options import (
 from peer.cli.status_files import StatusFile, place_of
 from peer.fetching_peer import parts_of
 from peer.files.destination import NewerCopy
+from peer.following import blocking
 from peer.peer import Peer
 from peer.progress import Progress
 from peer.transfer.download.name_watch import check_followed
@@ -109,6 +110,8 @@ def follow(
     is_offline = settings_given().offline and not fresh if offline is None else offline
     if not is_offline:  # that ends by itself, so its output is a result
         outputs.serve(as_json=as_json)
+        preloading.for_subscriber()
+        load_bar()
     with (
         stopped_by_signals(),
         make_peer(Peer, trackers, **settings) as peer,
@@ -159,7 +162,7 @@ def follow(
             echo(f"following {name}; Ctrl-C stops", err=True)
         try:
             with bar:
-                for fetched in following.follow(
+                for fetched in blocking.follow(
                     name,
                     output,
                     peer=parts_of(peer),

@@ -15,6 +15,7 @@ Rules
 
 from __future__ import annotations
 
+import glob
 import re
 from collections.abc import Callable, Iterable, Sequence
 from typing import NamedTuple
@@ -26,7 +27,6 @@ from peer.content.manifest import FileEntry, Kind, Manifest, Symlink
 from peer.content.ranges import Ranges
 from tracker_raft.errors import BadRequest
 from tracker_raft.support.checks import is_plain_path
-from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 PATTERNS_MAX = 100
 SHOWN_MAX = 5
@@ -148,8 +148,6 @@ def compile_patterns(patterns: Sequence[str]) -> Patterns:
 
 def pattern_for(path: str) -> str:
     """Return the pattern that names the entry ``path`` of a tree."""
-    with LATE_IMPORT:
-        import glob
     return f"/{glob.escape(path)}"
 
 

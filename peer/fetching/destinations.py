@@ -17,13 +17,16 @@ import shlex
 from contextlib import suppress
 from copy import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from peer.content.manifest import LIMITS, FileEntry, Kind, Manifest
 from peer.content.pieces import HASH_BYTES
 from peer.fetching.resolver import Resolver
 from peer.fetching.sources import Sources
+from peer.files.deliveries.delivered_versions import WrittenVersions
+from peer.files.deliveries.inventory import Inventory
 from peer.files.deliveries.local_copy import LocalCopy
+from peer.files.deliveries.ownership import Ownership
 from peer.files.destination import INTO, Occupied, asked_name, behind_symlink, check_kind, place_for
 from peer.files.source.hash_cache import CONTENT_BYTES_MIN
 from peer.progress import Fetched
@@ -31,11 +34,6 @@ from peer.transfer.download.request import FetchRequest, Resolved, ResolvedReque
 from tracker_raft.errors import BadRequest, P2PError
 from tracker_raft.protocol.fields import split_reference
 from tracker_raft.protocol.records import FileRecord
-from tracker_raft.support.system.late_imports import LATE_IMPORT
-
-if TYPE_CHECKING:
-    from peer.files.deliveries.delivered_versions import WrittenVersions
-    from peer.files.deliveries.ownership import Ownership
 
 FRAME_BYTES_MAX: Final = 128
 """The most bytes that the manifest of a single file has besides its hashes."""
@@ -120,8 +118,6 @@ class Destinations:
         )
         is_stored = request.link or request.will_move or options.local is not None
         if (options.update or is_large or options.live is not None) and not is_stored:
-            with LATE_IMPORT:
-                from peer.files.deliveries.inventory import Inventory
             manifests = None if options.owned is None else options.owned.written.manifests
             name = "" if record is None else record.name
             inventory = Inventory(place, verify=request.verify, manifests=manifests, name=name)
@@ -136,9 +132,6 @@ class Destinations:
             return None
         if not request.follows and kind_of(request.record) is Kind.FILE:
             return None
-        with LATE_IMPORT:
-            from peer.files.deliveries.delivered_versions import WrittenVersions
-            from peer.files.deliveries.ownership import Ownership
         written = self.written(place, name) if request.follows else WrittenVersions(place, name)
         if request.options.update and not request.follows:  # a subscriber's record is loaded
             written.load()
@@ -164,8 +157,6 @@ class Destinations:
     def written(self, place: Path, name: str) -> WrittenVersions:
         """Return the record about ``place`` that this peer's subscribers of ``name`` share."""
         if (written := self._followed.get((place, name))) is None:
-            with LATE_IMPORT:
-                from peer.files.deliveries.delivered_versions import WrittenVersions
             written = self._followed.setdefault((place, name), WrittenVersions(place, name))
         written.load()
         return written

@@ -20,11 +20,20 @@ from peer.content.manifest import Manifest
 from peer.fetching.cancelling import reading_until
 from peer.fetching.destinations import Destinations, kind_of, with_remedy
 from peer.fetching.left_partials import offer_left_partial
-from peer.fetching.moving_on import moving_on
+from peer.fetching.live_versions import (
+    incomplete,
+    live_for,
+    name_earlier_version,
+    update_remedy,
+    with_left_out,
+)
+from peer.fetching.moving_on import moving_on, passed_over
+from peer.fetching.newer_copies import setback_of
 from peer.fetching.resolver import Resolver
 from peer.fetching.running_calls import RunningCalls
 from peer.fetching.seeds import Seeds
 from peer.fetching.sources import NO_LINK, Sources
+from peer.fetching.updating import Updating
 from peer.files.deliveries.local_copy import LocalCopy
 from peer.files.destination import NewerCopy, Occupied
 from peer.files.missing import NoSuchVersion
@@ -41,11 +50,9 @@ from tracker_raft.protocol.fields import parse_content_hex
 from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.output.hints import quoted_command
 from tracker_raft.support.system import real_time as time
-from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 if TYPE_CHECKING:
     from peer.fetching.newer_copies import Setback
-    from peer.fetching.updating import Updating
     from peer.files.live_fetch import LiveFetch
 
 T = TypeVar("T")
@@ -115,8 +122,6 @@ class Fetcher:
                 reference, is_linked = followed or request.name, found.tag_version is not None
                 setback = self.setback(request, reference, found.record, may_lag=is_linked)
             if found.record is not None and found.record.is_live:
-                with LATE_IMPORT:
-                    from peer.fetching.live_versions import live_for
                 live = live or live_for(request, self.sources.timeout_s(request))
                 request = replace(request, options=replace(request.options, live=live))
             wanted = self.destinations.choose(request, found)
@@ -132,9 +137,6 @@ class Fetcher:
                 raise
             return self.fetch(request)  # another process has brought the next version already
         if fetched.missing and not request.follows:
-            with LATE_IMPORT:
-                from peer.fetching.live_versions import incomplete, update_remedy
-                from peer.fetching.moving_on import passed_over
             newer = passed_over(self.sources.trackers, request, found)
             raise incomplete(fetched, update_remedy(newer))
         return fetched
@@ -147,8 +149,6 @@ class Fetcher:
         reference. Otherwise the version that is ``known`` to the request does."""
         if parse_content_hex(reference) is not None:
             return None
-        with LATE_IMPORT:
-            from peer.fetching.newer_copies import setback_of
         meant = record if request.name == reference else request.known
         return setback_of(self.resolver, self.sources, request, reference, meant, may_lag=may_lag)
 
@@ -212,8 +212,6 @@ class Fetcher:
             raise explained from None
         except NoSource as error:
             if wanted.options.live is not None and wanted.record is not None:
-                with LATE_IMPORT:
-                    from peer.fetching.live_versions import name_earlier_version
                 name_earlier_version(error, self.sources.trackers, wanted.record)
             raise
         finally:
@@ -223,8 +221,6 @@ class Fetcher:
             fetched = owned.added_to(fetched)
             owned.note_unchanged()
         if (live := wanted.options.live) is not None:
-            with LATE_IMPORT:
-                from peer.fetching.live_versions import with_left_out
             fetched = with_left_out(fetched, live)
         if (relay := wanted.options.relay) is not None:
             fetched = relay.spent.added_to(fetched)
@@ -296,8 +292,6 @@ class Fetcher:
             return None
         if kind_of(request.record) is None and not request.follows and copy.path.is_file():
             return None  # it may be a single file; a directory would set this one aside
-        with LATE_IMPORT:
-            from peer.fetching.updating import Updating
         (updating := Updating(self.sources, request, owned, copy)).apply_rule()
         return updating
 

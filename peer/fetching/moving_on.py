@@ -31,6 +31,7 @@ from peer.tasks.foreign import call_aside
 from peer.tasks.scope import Closing
 from peer.trackers import Trackers
 from peer.transfer.download.errors import Cancelled, NoSource
+from peer.transfer.download.missing_files import FETCH_AGAIN
 from peer.transfer.download.name_watch import NameWatch, Silence
 from peer.transfer.download.request import FetchRequest, Resolved
 from tracker_raft.errors import Busy, NotTrusted, P2PError
@@ -38,7 +39,6 @@ from tracker_raft.protocol.fields import parse_content_hex, split_reference
 from tracker_raft.protocol.records import FileRecord, PeerRecord
 from tracker_raft.support.lateness import PATIENCE_MAX_S, PATIENCE_S
 from tracker_raft.support.system import real_time as time
-from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 LOOK_S: Final = 1.0
 """A fetch that has received nothing for this long looks its name up, and repeats that as often."""
@@ -138,8 +138,6 @@ def moving_on[T](
             raise
         message = error.message
         if not _can_move(request, found):
-            with LATE_IMPORT:
-                from peer.transfer.download.missing_files import FETCH_AGAIN
             message = message.replace(FETCH_AGAIN, "Fetch the newer version instead")
         explained = NoSource(f"{message}. There is a newer version: {newest.versioned}")
         explained.timed_out = error.timed_out

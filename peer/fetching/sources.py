@@ -15,6 +15,7 @@ from peer.content.manifest import Manifest
 from peer.files.source.shared_files import SharedFiles
 from peer.limits import PeerLimits
 from peer.support.counters import FetchCounters
+from peer.support.scratch import scratch_directory
 from peer.trackers import Trackers
 from peer.transfer.announce.listen_address import local_address
 from peer.transfer.announce.service import SharingService
@@ -33,7 +34,6 @@ from tracker_raft.errors import BadRequest, P2PError, Unavailable
 from tracker_raft.protocol.fields import LABEL_BYTES_MAX
 from tracker_raft.protocol.records import PeerRecord
 from tracker_raft.settings import Settings
-from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 if TYPE_CHECKING:
     from peer.fetching.interfaces import HostRecords, HostSource, Origins, Transfer
@@ -101,8 +101,6 @@ class Sources(Struct, frozen=True):
         """Return the manifest of the request's content, from the store or else from peers."""
         if (stored := self.local.manifest(request.content)) is not None:
             return stored
-        with LATE_IMPORT:
-            from peer.support.scratch import scratch_directory  # most fetches list nothing
         options = replace(request.options, only_manifest=True)
         with scratch_directory() as place:
             listing = replace(request, options=options, destination=Path(place, "content"))

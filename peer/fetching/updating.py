@@ -27,11 +27,11 @@ from peer.files.partials.outside_writes import written_stamp
 from peer.files.source.hash_cache import size_in
 from peer.files.source.scanned import Scanned
 from peer.progress import Fetched
+from peer.sharing.record_places import watched_paths
 from peer.transfer.download.errors import Cancelled
 from peer.transfer.download.request import ResolvedRequest
 from tracker_raft.errors import LocalError, NotFound, P2PError
 from tracker_raft.protocol.records import FileRecord
-from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 ASK_S: Final = 2.0
 
@@ -64,8 +64,6 @@ class ListedVersions:
 
     def _mark_if_watched(self) -> None:
         """Release 0.10.0 marked no path, but it recorded those of watched shares."""
-        with LATE_IMPORT:
-            from peer.sharing.records import watched_paths
         if os.path.realpath(self._request.destination) in watched_paths(self._name):
             note_shared(self._request.destination)
 

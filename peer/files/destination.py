@@ -32,12 +32,12 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING, Protocol
 
+from peer.files.linked_folders import folder_behind
 from peer.files.mounts import is_mount_point, keeps_modes, keeps_names, mount_below, type_name
 from peer.files.volume import takes_files
 from tracker_raft.errors import BadRequest, LocalError
 from tracker_raft.protocol.fields import parse_content_hex, split_reference
 from tracker_raft.protocol.records import FileRecord
-from tracker_raft.support.system.late_imports import LATE_IMPORT
 from tracker_raft.support.system.streams import UTF8_HINT
 
 if TYPE_CHECKING:
@@ -204,8 +204,6 @@ def behind_symlink(place: Path) -> Path:
 def _folder_behind(place: Path) -> Path:
     if not place.is_symlink():
         return place
-    with LATE_IMPORT:
-        from peer.files.linked_folders import folder_behind
     return folder_behind(place.absolute())
 
 

@@ -7,7 +7,7 @@ import threading
 from collections.abc import Callable, Sequence
 from typing import Unpack
 
-from peer.api import PeerSettings, with_peer_settings
+from peer.api.settings import PeerSettings, with_peer_settings
 from peer.fleet.pushing.request import Pushed, PushRequest, default_name, path_of
 from peer.peer import Peer
 from tracker_raft.client.references import Reference, reference_of

@@ -18,16 +18,3 @@ Modules, in reading order
 * :mod:`last_version` records the version with which a restart begins.
 * :mod:`blocking` has :func:`follow`, which the command runs in its own thread.
 """
-
-from importlib import import_module
-from typing import TYPE_CHECKING, Any
-
-if TYPE_CHECKING:
-    from peer.following.blocking import follow as follow
-else:
-
-    def __getattr__(name: str) -> Any:
-        """Import :func:`follow` at its first use, because most programs follow nothing."""
-        if name != "follow":
-            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-        return import_module("peer.following.blocking").follow

@@ -27,7 +27,7 @@ class FollowingPeer(Protocol):
 
 @dataclass(frozen=True)
 class FollowOptions:
-    """The arguments of :func:`peer.following.follow`, which explains them."""
+    """The arguments of :func:`peer.following.blocking.follow`, which explains them."""
 
     name: str
     dest: str | os.PathLike[str] | None = None

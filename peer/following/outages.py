@@ -67,7 +67,8 @@ class OutageRetry:
         self._has_answer = self._has_looked_back = self._is_absent = False
 
     def versions(self, stop: Cancel) -> Generator[Fetched]:
-        """Yield each version until ``stop`` is set. Raises as :func:`peer.following.follow`."""
+        """Yield each version until ``stop`` is set. Raises as
+        :func:`peer.following.blocking.follow`."""
         with closing(self._versions(stop)) as versions:
             while True:
                 try:

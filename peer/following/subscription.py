@@ -43,7 +43,7 @@ class Handover:
         self._error: BaseException | None = None
         self._thread: Any = None
 
-    # -- the subscriber's side ----------------------------------------------------------------------
+    # -- the subscriber's side ---------------------------------------------------------------------
 
     @property
     def is_awaited(self) -> bool:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Unpack
 
-from peer.api import PeerSettings, with_peer_settings
+from peer.api.settings import PeerSettings, with_peer_settings
 from peer.fleet.pushing.pushing_peer import PushingPeer
 from peer.fleet.pushing.request import PushRequest
 from peer.origins.pushing.urls import PublishedArtifact as PublishedArtifact

@@ -9,6 +9,7 @@ from typing import Final
 from urllib.parse import quote, unquote, urlsplit
 
 from peer.origins.files import OriginFile, OriginRefused
+from tracker_raft.protocol.fields import check_no_join_token
 
 WEB: Final = ("http://", "https://")
 
@@ -19,6 +20,7 @@ def encoded_url(typed: str) -> str:
     In a path or key with spaces or other characters, ``%`` stands for itself too. HTTP keeps its
     escapes, as in a browser.
     """
+    check_no_join_token(typed)
     if all("!" <= character <= "~" for character in typed):
         return typed
     safe = string.punctuation if typed.startswith(WEB) else string.punctuation.replace("%", "")

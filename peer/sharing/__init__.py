@@ -3,7 +3,8 @@
 * :mod:`.settling` decides when a listing may be published. It is pure.
 * :mod:`.restart_rules` decides whether a share may go on where an earlier one has ended. It is
   pure.
-* :mod:`.records` records in the user's state what each share has published.
+* :mod:`.records` records in the user's state what each share has published, in one of the
+  :mod:`.record_places`.
 * :mod:`.manifests` keeps the last manifest in that record.
 * :mod:`.version_publisher` publishes the next version, unless the name has become somebody else's.
 * :mod:`.left_out` leaves out what editors and the share itself write.

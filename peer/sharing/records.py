@@ -8,7 +8,6 @@ record outlasts a kill or a power cut at any moment. After a lost record, the ne
 
 from __future__ import annotations
 
-import hashlib
 import logging
 import os
 import shutil
@@ -28,13 +27,13 @@ from peer.sharing.databases import SIDE_FILES
 from peer.sharing.known_disks import KnownDisks, why_away
 from peer.sharing.left_out import WatchedSelection
 from peer.sharing.manifests import Manifests, stored_manifest
-from peer.sharing.restart_rules import Obstacle, ShareRecord, Terms, decode, obstacle
+from peer.sharing.record_places import name_prefix, read_record, records_directory
+from peer.sharing.restart_rules import Obstacle, ShareRecord, Terms, obstacle
 from tracker_raft.errors import LocalError
 from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.system import forks, locks
-from tracker_raft.support.system.own_files import open_own, read_own, write_whole
+from tracker_raft.support.system.own_files import open_own, write_whole
 from tracker_raft.support.system.this_machine import host_name
-from tracker_raft.support.system.user_dirs import user_state
 
 KEPT_S: Final = 365 * 86_400
 """How long the record of an ended share stays."""
@@ -44,28 +43,13 @@ OF_A_NAME_MAX: Final = 32
 _log = logging.getLogger(__name__)
 
 
-def records_directory() -> Path | None:
-    """Return the directory of this user's records. It may not exist."""
-    return None if (state := user_state()) is None else state.absolute() / "watched"
-
-
-def watched_paths(name: str) -> set[str]:
-    """Return the real paths from which this user's watched shares have published ``name``."""
-    found = [] if (records := records_directory()) is None else records.glob(f"{_prefix(name)}*")
-    return {record.terms.path for record in map(_read, found) if record is not None}
-
-
-def _prefix(name: str) -> str:
-    return f"{hashlib.sha256(name.encode()).hexdigest()[:32]}-"
-
-
 class Recorder:
     """Keeps the record of the share of ``listing`` under ``name``. No method raises because of the
     disk: without a record, the share still works."""
 
     def __init__(self, name: str, listing: Listing, disks: KnownDisks) -> None:
         self._all, selection = records_directory(), listing.selection or Selection()
-        self._prefix = _prefix(name)
+        self.name_prefix = name_prefix(name)
         self._top, self._disks = listing.top, disks
         terms = Terms(
             host=host_name(),
@@ -97,13 +81,13 @@ class Recorder:
             return False
         is_taken_over = False
         try:
-            found = {one: record for one in self._of_the_name() if (record := _read(one))}
+            found = {one: record for one in self._of_the_name() if (record := read_record(one))}
             last = max((one.start for one in found.values()), default=0)
             self._record = self._record._replace(start=last + 1)
             is_taken_over = newest is not None and self._take_over(newest, found, first)
             if not is_taken_over:
                 self._record = self._record._replace(version=newest.version if newest else 0)
-                self._make(self._all / f"{self._prefix}{os.urandom(4).hex()}")
+                self._make(self._all / f"{self.name_prefix}{os.urandom(4).hex()}")
             self._remove_old(self._all)
         except (OSError, LocalError) as error:
             _log.info("cannot record the share of %s: %s", self._top, error)
@@ -243,7 +227,7 @@ class Recorder:
 
     def _of_the_name(self) -> list[Path]:
         """The directories of the name's records, the oldest first."""
-        found = [] if self._all is None else self._all.glob(f"{self._prefix}*")
+        found = [] if self._all is None else self._all.glob(f"{self.name_prefix}*")
         return sorted(found, key=_used_s)
 
     def _remove_old(self, records: Path) -> None:
@@ -263,12 +247,6 @@ def _going(first: Listing, manifest: Manifest | None) -> Iterator[str]:
         for path in (one.path for one in manifest.files if one.path.endswith(SIDE_FILES)):
             if first.selection.is_side_file(path) and Path(first.top, path).exists():
                 yield path
-
-
-def _read(directory: Path) -> ShareRecord | None:
-    with suppress(OSError, LocalError, ValueError):
-        return decode(read_own(directory / "share.json"))
-    return None
 
 
 def _locked(directory: Path) -> int | None:

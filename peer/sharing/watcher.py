@@ -22,7 +22,7 @@ from peer.sharing.change_finder import ChangeFinder
 from peer.sharing.in_use import Logs
 from peer.sharing.left_out import WatchedSelection
 from peer.sharing.predecessor import Predecessor
-from peer.sharing.records import records_directory
+from peer.sharing.record_places import records_directory
 from peer.sharing.version_publisher import (
     Keepers,
     NameLost,

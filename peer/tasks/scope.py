@@ -18,16 +18,13 @@ from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import Future
 from contextlib import contextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
+from typing import Any, Final, Self, TypeVar
 
 from peer.support.boundary import BOUNDARY
+from peer.tasks.path_watch import PathWatch
 from peer.tasks.runner import THREADS, Runner, Running, Threads
 from tracker_raft.errors import LocalError, P2PError
 from tracker_raft.support.system.cancel import Cancel, interrupted_by
-from tracker_raft.support.system.late_imports import LATE_IMPORT
-
-if TYPE_CHECKING:
-    from peer.tasks.path_watch import PathWatch
 
 T = TypeVar("T")
 Step = Callable[[float], float | None]
@@ -206,8 +203,6 @@ class Scope:
     def watch_paths(self, wake: Callable[[], object]) -> PathWatch:
         """Return a watch that calls ``wake``, and is closed with this scope. On a virtual clock it
         is blind, so its loop polls. Raises :class:`Closing`."""
-        with LATE_IMPORT:
-            from peer.tasks.path_watch import PathWatch  # most programs watch nothing
         watch = PathWatch(wake)
         if not isinstance(self._runner, Threads):
             watch.close()

@@ -382,8 +382,9 @@ def delta_patch(data: bytes) -> None:
 @target(seeds=lambda: [xor_patch.make_xor_patch(b"changed" + _PIECE[7:], _PIECE)])
 def delta_xor_patch(data: bytes) -> None:
     """An XOR patch that a peer sent."""
-    found = xor_patch.apply_xor_patch(data, _PIECE)
-    assert found is None or len(found) == len(_PIECE)
+    piece = bytearray(_PIECE)
+    xor_patch.patch_in_place(data, memoryview(piece))
+    assert len(piece) == len(_PIECE)
 
 
 def _replies() -> list[bytes]:

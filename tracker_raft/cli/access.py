@@ -266,9 +266,10 @@ def _typed_line() -> str:
             return str(JoinToken.parse(decoded(data)))
         if sys.stdin.isatty() and data.strip() and not row.strip():
             break  # an empty row after a wrong line
-    with suppress(BadRequest):
+    try:
         return decoded(data)
-    return data.decode(errors="replace")  # the line is ASCII, whatever is around it
+    except BadRequest as error:
+        raise click.UsageError(f"the input is no join token: {error}") from None
 
 
 @click.command(

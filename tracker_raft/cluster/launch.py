@@ -83,6 +83,12 @@ class Launch(Struct, frozen=True):
     change in an existing one."""
 
     def __post_init__(self) -> None:
+        if getattr(sys, "frozen", False) and tuple(self.command) == NODE_COMMAND:
+            raise BadRequest(
+                "this program is packed into an executable, so it has no Python with which to "
+                "start trackers; nothing was started. Run a TrackerNode inside it, or give "
+                "Cluster.up the command of an installed 'p2p-cluster node'"
+            )
         if self.trust is SignerTrust.CLUSTER and self.secure is False:
             raise BadRequest("trust 'cluster' needs an identity: an insecure cluster signs nothing")
         if self.election_timeout_s is not None:

@@ -21,7 +21,7 @@ from types import TracebackType
 from typing import Any, Self
 
 from tracker_raft.client.calls.arguments import CHANGE_S
-from tracker_raft.cluster import listening, ports, status, targets
+from tracker_raft.cluster import growth, listening, ports, status, targets
 from tracker_raft.cluster.launch import (
     NODE_COMMAND,
     POLL_S,
@@ -44,7 +44,6 @@ from tracker_raft.support.arguments import (
     in_seconds,
 )
 from tracker_raft.support.system import real_time as time
-from tracker_raft.support.system.late_imports import LATE_IMPORT
 from tracker_raft.support.system.own_files import require_own_directory
 
 STOP_GRACE_S = 10.0
@@ -417,8 +416,6 @@ class Cluster:
         Raises :class:`BadRequest`, :class:`LocalError`, and as :meth:`TrackerClient.add_node`.
         Calling it again with the id continues.
         """
-        with LATE_IMPORT:
-            from tracker_raft.cluster import growth  # few clusters change their members
         deadline_s = in_seconds(deadline_s)
         added = growth.add(self._group, node, deadline_s, progress)
         self._members_changed()
@@ -435,8 +432,6 @@ class Cluster:
 
         Raises as :meth:`TrackerClient.remove_node`.
         """
-        with LATE_IMPORT:
-            from tracker_raft.cluster import growth  # few clusters change their members
         deadline_s = in_seconds(deadline_s)
         if node in targets.ROLES:
             node = self.pick(node, own=True)
@@ -453,8 +448,6 @@ class Cluster:
         progress: Callable[[str], object] = lambda text: None,
     ) -> str:
         """Add a node as :meth:`add_node`, then remove ``node``. Returns the id of the new node."""
-        with LATE_IMPORT:
-            from tracker_raft.cluster import growth  # few clusters change their members
         deadline_s = in_seconds(deadline_s)
         until = time.monotonic() + deadline_s
         node = self.pick(node, own=node in targets.ROLES)

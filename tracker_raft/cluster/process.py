@@ -26,11 +26,11 @@ from pathlib import Path
 
 import psutil
 
+from tracker_raft.cluster import import_path
 from tracker_raft.cluster.state import NodePlace, ProcessMark
 from tracker_raft.cluster.status import NodeReport
 from tracker_raft.errors import LocalError
 from tracker_raft.support.system import real_time as time
-from tracker_raft.support.system.late_imports import LATE_IMPORT
 from tracker_raft.support.system.own_files import open_own
 
 LOG_BYTES_MAX = 16 * 1024 * 1024
@@ -287,8 +287,6 @@ def child_environment() -> dict[str, str]:
     directory.
     """
     # Imported here: only a command that starts a child needs it.
-    with LATE_IMPORT:
-        from tracker_raft.cluster import import_path
     environment = dict(os.environ)
     for name in ("P2P_NODE_TRUST", "P2P_NODE_SECRET", "P2P_NODE_SECRET_FILE"):
         environment.pop(name, None)  # a local cluster has an identity of its own

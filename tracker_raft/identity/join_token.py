@@ -5,7 +5,7 @@ of the trackers' authority, and a secret, both in URL-safe Base64. The joining s
 authority first, and sends the secret only to a tracker with a certificate of it.
 
 ``trust=cluster@`` before the addresses lets the joining host accept every publisher of the cluster.
-A token for pinned signers has no such part, so release 0.3 can use it.
+A token for pinned signers has no such part.
 """
 
 from __future__ import annotations
@@ -22,8 +22,9 @@ from tracker_raft.errors import BadRequest
 from tracker_raft.identity.credentials import ADDRESSES_MAX as ADDRESSES_MAX
 from tracker_raft.identity.signer_trust import SignerTrust
 from tracker_raft.protocol.access import LINE_CHARS_MAX as LINE_CHARS_MAX
+from tracker_raft.protocol.fields import JOIN_SCHEME
 
-SCHEME = "p2p+join://"
+SCHEME = JOIN_SCHEME
 SECRET_BYTES = 20
 TEXT_CHARS_MAX = 4 * LINE_CHARS_MAX
 """The longest text in which a join token is looked for, including what was pasted around it."""

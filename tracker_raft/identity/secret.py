@@ -105,8 +105,8 @@ def _parsed(given: str | bytes, what: str) -> ClusterSecret:
 
     try:
         text = given if isinstance(given, str) else decoded(given)
-    except BadRequest:
-        text = "?"
+    except BadRequest as error:
+        raise BadRequest(f"{what} cannot be read: {error}; {_EXPECTED}") from None
     text = "".join(text.split()).strip("\ufeff'\"")
     if not text.startswith(PREFIX):
         raise BadRequest(f"{what} {_mistake(text)}")

@@ -3,7 +3,9 @@
 Every tracker applies the same committed log entries in the same order, so all reach the same state.
 Therefore nothing here uses a clock, randomness, sockets or files, and a refusal is a reply.
 
-A committed write takes effect in :meth:`.tracker_machine.TrackerMachine.apply`.
+This is the state machine that PySyncObj replicates. :class:`tracker_raft.raft.engine.engine.Engine`
+is the ``SyncObj``, and applies each committed entry to :class:`.tracker_machine.TrackerMachine`. A
+write takes effect in its method ``apply``.
 
 Terms
 -----

@@ -9,13 +9,21 @@ from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
 
+from tracker_raft.client.trust.joining import join_as_tracker
 from tracker_raft.config import Address, NodeConfig, is_loopback
 from tracker_raft.errors import BadRequest, LocalError, P2PError
 from tracker_raft.identity.credentials import Credentials
+from tracker_raft.identity.issuer import found_identity
 from tracker_raft.identity.join_token import ADDRESSES_MAX, JoinToken
 from tracker_raft.identity.renewal import renew_own
+from tracker_raft.identity.rollover import NEXT
 from tracker_raft.identity.secret import MARKER, ClusterSecret
 from tracker_raft.identity.signer_trust import SignerTrust
+from tracker_raft.raft.log.directory import Directory
+from tracker_raft.raft.membership.known_identities import KnownIdentities
+from tracker_raft.raft.startup import unused
+from tracker_raft.raft.startup.stored_members import founded_its_own
+from tracker_raft.raft.startup.unused import use_of
 from tracker_raft.support.system import real_time
 
 log = logging.getLogger(__name__)
@@ -53,8 +61,6 @@ def is_wanted(
 def _was_started(data_dir: Path) -> bool:
     """Whether a tracker ran in this directory. A restored one did not run yet."""
     # Imported here: it loads the consensus code.
-    from tracker_raft.raft.log.directory import Directory
-    from tracker_raft.raft.membership.known_identities import KnownIdentities
 
     if not data_dir.is_dir():
         return False
@@ -68,7 +74,6 @@ def _was_started(data_dir: Path) -> bool:
 def is_blank(data_dir: Path) -> bool:
     """Whether the directory has no entry of any cluster."""
     # Imported here: it loads the consensus code.
-    from tracker_raft.raft.startup import unused
 
     return not data_dir.is_dir() or unused.is_blank(data_dir)
 
@@ -76,7 +81,6 @@ def is_blank(data_dir: Path) -> bool:
 def _had_identity(data_dir: Path) -> bool:
     """Whether a cluster with identity has used the directory."""
     # Imported here: it loads the consensus code.
-    from tracker_raft.raft.startup.unused import use_of
 
     return (use := use_of(data_dir)) is not None and use.had_identity
 
@@ -85,8 +89,6 @@ def _require_fitting(data_dir: Path, *, by_secret: bool) -> None:
     """Raise :class:`LocalError` if a certificate from a token or a secret would cut a used
     directory off from its own cluster, or put it into another."""
     # Imported here: they load the consensus code.
-    from tracker_raft.raft.startup.stored_members import founded_its_own
-    from tracker_raft.raft.startup.unused import use_of
 
     if (use := use_of(data_dir)) is None or (use.is_alone and by_secret):
         return
@@ -169,7 +171,6 @@ def _renew(own: Credentials) -> None:
     """Replace a certificate that is not valid, because a tracker that joins needs one before it
     runs. The running tracker tries again after a failure, and reports it."""
     # Imported here: it is slow, and rarely needed.
-    from tracker_raft.identity.rollover import NEXT
 
     if not (own.directory / NEXT).exists():  # else only the log says which authority counts
         with suppress(OSError, P2PError):
@@ -188,13 +189,11 @@ def prepare(directory: Path, node: str, line: JoinToken | None, advertised: Addr
     if found is None:
         if line is None:
             # Imported here: it is slow, and needed only once.
-            from tracker_raft.identity.issuer import found_identity
 
             found_identity(directory, node)
             log.info("created a new cluster, with its certificate authorities in %s", directory)
         else:
             # Imported here: it loads the client, which a running tracker does not need.
-            from tracker_raft.client.trust.joining import join_as_tracker
 
             _require_fitting(directory.parent, by_secret=False)
             log.info(

@@ -9,6 +9,8 @@ from collections.abc import Callable, Sequence
 from copy import replace
 from pathlib import Path
 
+from tracker_raft.client.tracker_client import TrackerClient
+from tracker_raft.cluster.status import ask_status
 from tracker_raft.config import Address, Member, NodeConfig
 from tracker_raft.errors import BadRequest, LocalError, P2PError, Refused
 from tracker_raft.identity.credentials import Credentials
@@ -105,7 +107,6 @@ def ask_cluster(
 
 def _ask(address: Address, identity: Credentials | None) -> tuple[str, tuple[Member, ...]]:
     # Imported here: it loads the client, which a running tracker does not need.
-    from tracker_raft.cluster.status import ask_status
 
     status = ask_status(address, identity=identity)
     members = tuple(
@@ -164,7 +165,6 @@ class SelfAddition:
 
     def _run(self) -> None:
         # Imported here, as in _ask.
-        from tracker_raft.client.tracker_client import TrackerClient
 
         forks.watch_thread()
         identity = self._identity or NO_IDENTITY

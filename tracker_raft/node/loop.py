@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import threading
 import weakref
-from collections import deque
 from collections.abc import Callable, Coroutine
 from concurrent.futures import Executor, Future
 from typing import Any, TypeVar, TypeVarTuple
@@ -56,27 +55,6 @@ class TrackerLoop(asyncio.SelectorEventLoop):
         super().__init__(self.events)
         self._jobs = OwnThreads()
         self._opened: weakref.WeakSet[asyncio.Transport] = weakref.WeakSet()
-        self._last: deque[Callable[[], object]] = deque()
-        self._is_ending = True
-
-    def call_last(self, callback: Callable[[], object]) -> None:
-        """Call ``callback`` after all that has arrived in this turn, and before all that arrives in
-        the next. ``call_soon`` does that too, but needs a further turn and its system call."""
-        if self._is_ending:
-            self.call_soon(callback)
-        else:
-            self._last.append(callback)
-
-    def _run_once(self) -> None:
-        self._is_ending = False
-        super()._run_once()  # type: ignore[misc]  # asyncio's turn has no public name
-        self._is_ending = True
-        while self._last:
-            callback = self._last.popleft()
-            try:
-                callback()
-            except Exception as error:  # noqa: BLE001 as the loop treats its other callbacks
-                self.call_exception_handler({"message": f"in {callback!r}", "exception": error})
 
     def run_in_executor(
         self, executor: Executor | None, func: Callable[[*_Ts], _T], *args: *_Ts

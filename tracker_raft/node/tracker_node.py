@@ -11,6 +11,7 @@ Rules
 
 from __future__ import annotations
 
+import asyncio
 import logging
 import os
 import threading
@@ -20,14 +21,17 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NoReturn, Self
 
+from tracker_raft.client.base import selecting
+from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.config import Address, NodeConfig, RaftTiming
 from tracker_raft.errors import BadArgument, BadRequest, LocalError, NoLeader, P2PError, Unsupported
 from tracker_raft.identity.credentials import DIRECTORY, Credentials
 from tracker_raft.identity.join_token import JoinToken
 from tracker_raft.identity.principal import AccessRole
 from tracker_raft.identity.signer_trust import SignerTrust
-from tracker_raft.node import first_identity, joining
+from tracker_raft.node import first_identity, joining, loop
 from tracker_raft.node.options import NodeOptions, Start, as_arguments
+from tracker_raft.node.tracker import Tracker, within_descriptors
 from tracker_raft.raft.startup.data_directory import owned
 from tracker_raft.settings import Settings
 from tracker_raft.support import awaiting
@@ -38,13 +42,10 @@ from tracker_raft.support.system import descriptors, forks
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system.at_exit import close_at_exit
 from tracker_raft.support.system.cancel import Cancel, interrupted_by, interrupting
-from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 if TYPE_CHECKING:
     from asyncio import AbstractEventLoop
 
-    from tracker_raft.client.tracker_client import TrackerClient
-    from tracker_raft.node.tracker import Tracker
 
 log = always_heard(logging.getLogger(__name__))
 
@@ -370,9 +371,6 @@ class TrackerNode:
         """A client of the cluster with this tracker's identity. It fails over to the other
         trackers, as any client does, and closes with this one."""
         # Imported here: the command needs no client, and each module delays its failover.
-        with LATE_IMPORT:
-            from tracker_raft.client.base import selecting
-            from tracker_raft.client.tracker_client import TrackerClient
         config = self._started()
         if self._is_closed:
             raise LocalError(f"tracker {self.id} is closed, and so is its client")
@@ -444,8 +442,6 @@ class TrackerNode:
 
     def _fit_process(self, config: NodeConfig) -> NodeConfig:
         """Return ``config`` with limits that suit this process. The tracker starts next."""
-        with LATE_IMPORT:
-            from tracker_raft.node.tracker import within_descriptors  # it loads the consensus code
         return within_descriptors(config, descriptors.limit(), is_shared=True)
 
     def _loaded(self) -> None:
@@ -530,11 +526,6 @@ class TrackerNode:
 
     def _serve(self, config: NodeConfig, addition: joining.SelfAddition | None) -> None:
         # Imported here: they load asyncio and the consensus code, which other commands do not need.
-        import asyncio
-
-        with LATE_IMPORT:
-            from tracker_raft.node import loop
-            from tracker_raft.node.tracker import Tracker
 
         def bound() -> None:
             if addition is not None:

@@ -7,7 +7,7 @@ the value found and the value expected.
 from __future__ import annotations
 
 import re
-from typing import Self
+from typing import Final, Self
 
 from tracker_raft.errors import BadRequest
 from tracker_raft.support.as_json import HexBytes
@@ -20,6 +20,8 @@ from tracker_raft.support.checks import check_text as check_text
 from tracker_raft.support.checks import is_plain_path
 from tracker_raft.support.output.escape import has_hidden
 
+JOIN_SCHEME: Final = "p2p+join://"
+"""The beginning of a join token."""
 NAME_BYTES_MAX = 512
 CONTENT_ID_BYTES = 32
 PIECE_BYTES_MIN = 16 * 1024
@@ -116,6 +118,17 @@ def check_expected_content(value: object) -> None:
         check_content("expected_content", value)
 
 
+def check_no_join_token(text: str) -> None:
+    """Raise :class:`BadRequest` if a join token was given in place of a name or a URL. The message
+    does not repeat it, because it has a secret."""
+    if JOIN_SCHEME in text:
+        raise BadRequest(
+            "this is a join token, which lets you into a cluster; keep it secret. Give it to "
+            "'p2p-cluster join' (in Python, tracker_raft.join). Then 'p2p-cluster ls' shows the "
+            "names"
+        )
+
+
 def check_name(value: object) -> str:
     """Return ``value`` if it is a valid name: 1 to 512 bytes, in segments separated by ``/``, none
     of them empty, ``.`` or ``..``.
@@ -126,6 +139,7 @@ def check_name(value: object) -> str:
     if type(value) is str and len(value) < CONTENT_HEX_CHARS and PLAIN_NAME.fullmatch(value):
         return value
     name = check_text("name", value, NAME_BYTES_MAX, empty=False)
+    check_no_join_token(name)
     if "@" in name:
         raise BadRequest(f"name {name!r} has an '@', which separates a name from its version")
     if not is_plain_path(name):

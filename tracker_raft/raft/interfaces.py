@@ -44,12 +44,6 @@ class Scheduler(Protocol):
     def call_at(self, when: float, callback: Callable[..., object], *args: Any) -> Handle: ...
 
 
-def last_in_turn(loop: Scheduler) -> Callable[[Callable[[], object]], object]:
-    """Return the function with which ``loop`` calls back after all that has arrived in its present
-    turn. A tracker's own loop has ``call_last`` for that. Any other needs one more turn."""
-    return getattr(loop, "call_last", loop.call_soon)
-
-
 class MachineHost(Protocol):
     """The owner of the current state machine, which is the replica. Installing a snapshot replaces
     the machine."""

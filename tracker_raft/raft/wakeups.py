@@ -26,7 +26,7 @@ from enum import IntEnum
 from typing import Any, Protocol
 
 from tracker_raft.raft.election.timeout import ElectionTimeout
-from tracker_raft.raft.interfaces import Handle, Scheduler, last_in_turn
+from tracker_raft.raft.interfaces import Handle, Scheduler
 
 TIMER_FLOOR_S = 0.001
 """The margin that is added to each timer, so that the step finds its deadline passed, along with
@@ -64,7 +64,6 @@ class StepScheduler:
 
     def __init__(self, scheduler: Scheduler, timeout: ElectionTimeout, taker: StepTaker) -> None:
         """Begin with no step scheduled. The loop's lateness is reported to ``timeout``."""
-        self._call_last = last_in_turn(scheduler)
         self.time = scheduler.time
         self._scheduler = scheduler
         self._timeout = timeout
@@ -91,7 +90,7 @@ class StepScheduler:
                 self._requested_s = self.time()
                 if not self._is_called_soon:
                     self._is_called_soon = True
-                    self._call_last(self._called_soon)
+                    self._scheduler.call_soon(self._called_soon)
             self._requested = kind
 
     def _called_soon(self) -> None:

@@ -20,6 +20,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 from tracker_raft.errors import BadRequest, Conflict, Forbidden, P2PError, Unsupported
+from tracker_raft.identity.authority import key_id
 from tracker_raft.identity.credentials import Trust
 from tracker_raft.identity.join_token import token_of
 from tracker_raft.identity.principal import AccessRole, Principal
@@ -221,6 +222,5 @@ def _accepted(issuer: Issuer) -> dict[str, Any]:
 def _key_id(request: bytes) -> str:
     """The id of the key in a certificate request. Raises :class:`BadRequest`."""
     # Imported here like the issuer.
-    from tracker_raft.identity.authority import key_id
 
     return key_id(request)

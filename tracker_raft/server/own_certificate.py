@@ -11,6 +11,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 
 from tracker_raft.errors import P2PError
+from tracker_raft.identity.authority import date_problem
 from tracker_raft.identity.credentials import Credentials, Trust
 from tracker_raft.identity.renewal import renew_own, renewal_due
 from tracker_raft.identity.validity import date_of
@@ -75,7 +76,6 @@ async def keep_valid(
 def _check_authority(credentials: Credentials, now: datetime.datetime) -> None:
     """Log an error if the trackers' authority is not valid. No renewal mends that."""
     # Imported here: it is slow, and only trackers with identity need it.
-    from tracker_raft.identity.authority import date_problem
 
     with suppress(P2PError, OSError):  # a renewal reports it
         present = ssl.DER_cert_to_PEM_cert(credentials.authorities(Trust.TRACKERS)[0])

@@ -7,11 +7,13 @@ import logging
 from collections.abc import Callable, Coroutine
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
+from tracker_raft.client.trust.joining import join_as_tracker
 from tracker_raft.errors import Conflict, LocalError, P2PError
 from tracker_raft.identity import known_founding, protection
 from tracker_raft.identity.credentials import Credentials
+from tracker_raft.identity.issuer import found_identity
 from tracker_raft.identity.join_token import JoinToken
 from tracker_raft.identity.protection import Protection
 from tracker_raft.protocol.access import IdentityMode, SetIdentity
@@ -19,12 +21,10 @@ from tracker_raft.protocol.entries import pack_operation
 from tracker_raft.raft.proposals.pending import NOWHERE, ReplyCallback
 from tracker_raft.raft.replica import Replica
 from tracker_raft.raft.transport.links import TcpLinks
+from tracker_raft.server.authorities import Authorities
 from tracker_raft.server.own_certificate import OwnKey, keep_addresses, keep_valid
 from tracker_raft.support.boundary import Boundary
 from tracker_raft.support.system import tasks
-
-if TYPE_CHECKING:
-    from tracker_raft.server.authorities import Authorities
 
 log = logging.getLogger(__name__)
 
@@ -81,7 +81,6 @@ class OwnIdentity:
 
     def _make_authorities(self, credentials: Credentials) -> None:
         # Imported here: it is slow, and only trackers with identity need it.
-        from tracker_raft.server.authorities import Authorities
 
         self.authorities = Authorities(credentials, self._replica, self._links)
 
@@ -186,8 +185,6 @@ class OwnIdentity:
 def _obtain(directory: Path, links: TcpLinks, line: JoinToken | None) -> Credentials:
     """Return this tracker's credentials: stored ones, new ones from joining with ``line``, or those
     of a new identity. Run it in a thread, as it blocks and its imports are slow."""
-    from tracker_raft.client.trust.joining import join_as_tracker
-    from tracker_raft.identity.issuer import found_identity
 
     node = links.config.node
     if (found := Credentials.found(directory)) is not None:  # by an interrupted attempt

@@ -38,7 +38,6 @@ from heapq import heapify, heappop, heappush
 from itertools import count
 from typing import TYPE_CHECKING, Protocol
 
-from tracker_raft.raft.interfaces import last_in_turn
 from tracker_raft.support.boundary import Boundary
 from tracker_raft.support.bounded import drop_oldest
 
@@ -154,7 +153,6 @@ class RoundBudget:
         self.buffer = bytearray(RECEIVE_BYTES)
         self.view = memoryview(self.buffer)
         self._loop = loop
-        self._call_last = last_in_turn(loop)
         self._ends_s: float | None = None
         """The CPU time at which the round ends, or None until that is determined."""
         self._not_before_s = 0.0
@@ -349,7 +347,7 @@ class RoundBudget:
         if self._waiting:
             self._next_after_arrivals()
         else:
-            self._call_last(self._turn_ends)
+            self._loop.call_soon(self._turn_ends)
 
     def _turn_ends(self) -> None:
         """End a round in which no connection had to wait."""
@@ -464,7 +462,7 @@ class RoundBudget:
     def flush_later(self, connection: ScheduledConnection) -> None:
         """Call :meth:`~ScheduledConnection.flush` at the end of this round."""
         if not self._answered:
-            self._call_last(self._flush)
+            self._loop.call_soon(self._flush)
         self._answered.append(connection)
 
     def _flush(self) -> None:

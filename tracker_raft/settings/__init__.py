@@ -328,7 +328,7 @@ def _from_file(named: Path | None, environment: Mapping[str, str]) -> dict[str, 
             data = file.read(FILE_BYTES_MAX + 1)
         if len(data) > FILE_BYTES_MAX:
             raise BadRequest(f"more than {FILE_BYTES_MAX} bytes, the limit of a settings file")
-        values = _toml(decoded(data))
+        values = _toml(re.sub(r"\r\n?", "\n", decoded(data)))
     except OSError as error:
         if named is None and not environment.get(CONFIG_ENV):
             return {}  # the default file is optional

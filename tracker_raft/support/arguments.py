@@ -41,6 +41,7 @@ from typing import (
 from tracker_raft.errors import BadArgument, BadRequest, P2PError
 from tracker_raft.support.checks import brief
 from tracker_raft.support.labels import join_labels
+from tracker_raft.support.output.hints import complete
 from tracker_raft.support.values import rate_of, seconds_of, size_of, text_of
 
 Duration: TypeAlias = Annotated[float | str | timedelta, "duration"]
@@ -390,8 +391,6 @@ def checked[Function: Callable[..., Any]](
             return function(*arguments, **named)
         except P2PError as error:
             if first and arguments and (options := getattr(arguments[0], "_selecting", ())):
-                from tracker_raft.support.output.hints import complete  # few programs need it
-
                 complete(error, options)
             raise
 

@@ -58,19 +58,18 @@ def text_of(value: str) -> str:
 
 
 def decoded(data: bytes) -> str:
-    """The text in a file: UTF-8, or UTF-16 as Windows writes it. Lines end with ``\\n``."""
-    if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
-        encoding = "utf-16"
-    elif 0 in data[:2]:
-        encoding = "utf-16-le" if data[0] else "utf-16-be"
-    else:
-        encoding = "utf-8"
+    """Return the text of a file that a person has typed: UTF-16 if it begins with that byte order
+    mark, and otherwise UTF-8. Raises :class:`BadRequest`."""
+    is_wide = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
     try:
-        text = data.decode(encoding)
+        text = data.decode("utf-16" if is_wide else "utf-8-sig")
     except UnicodeDecodeError as error:
-        line = data[: error.start].decode(encoding, "replace").count("\n") + 1
-        raise BadRequest(f"line {line} is not {encoding.upper()}; save it as UTF-8") from None
-    return text.removeprefix("\ufeff").replace("\r\n", "\n").replace("\r", "\n")
+        line = error.object.count(b"\n", 0, error.start) + 1
+        what = "UTF-16" if is_wide else "UTF-8"
+        raise BadRequest(f"line {line} is not {what}; save it as UTF-8") from None
+    if "\0" in text:
+        raise BadRequest("it is not UTF-8 text; save it as UTF-8")
+    return text
 
 
 def size_of(value: object) -> int:

@@ -28,8 +28,16 @@ from typing import TYPE_CHECKING, BinaryIO, Final
 from peer.content.file_filter import selector_of
 from peer.content.manifest import Kind, Manifest
 from peer.files import failpoints
+from peer.files.deliveries.arrivals import Arrivals
+from peer.files.deliveries.delivery_lock import turn_at
+from peer.files.deliveries.inventory import Inventory, OnPiece
+from peer.files.deliveries.keep_user_edits import Switch, clear_killed_switch
 from peer.files.deliveries.kept_rights import KeptRights, give_on, warn_of_lost_access
+from peer.files.deliveries.moving_along import MovingAlong
+from peer.files.deliveries.refusals import refused_arrivals, refused_paths
+from peer.files.deliveries.rename_plan import Plan
 from peer.files.deliveries.syncing import sync_all
+from peer.files.deliveries.update import Update
 from peer.files.destination import (
     check_at_the_end,
     exists,
@@ -45,15 +53,10 @@ from peer.files.partials.outside_writes import written_stamp
 from peer.files.partials.partial import Partial
 from peer.files.removal import directories_below, files_below, remove
 from peer.files.volume import local_volume, moves_directories, volume_at
-from tracker_raft.support.system.late_imports import LATE_IMPORT
 from tracker_raft.support.system.rights import rights_at
 
 if TYPE_CHECKING:
-    from peer.files.deliveries.arrivals import Arrivals
-    from peer.files.deliveries.inventory import Inventory, OnPiece
-    from peer.files.deliveries.keep_user_edits import Switch
     from peer.files.deliveries.ownership import Ownership
-    from peer.files.deliveries.update import Update
     from peer.files.live_fetch import LiveFetch
 
 _DESCRIPTORS: Final = Path("/proc/self/fd")
@@ -107,10 +110,6 @@ class Delivery:
         if live is None:
             check_names(self._manifest, self._partial.path)
         else:
-            with LATE_IMPORT:
-                from peer.files.deliveries.refusals import (
-                    refused_paths,  # most versions are not live
-                )
             written = None if self._owned is None else self._owned.written
             live.refuse(self._manifest, refused_paths(self._manifest, self._partial.path, written))
             live.refuse(self._manifest, live.room.crowded_out)
@@ -120,16 +119,10 @@ class Delivery:
         if live is not None:
             self._leave_out_refused(live)
         if self.inventory is not None and not self._links:
-            with LATE_IMPORT:
-                from peer.files.deliveries.arrivals import Arrivals  # a small first copy needs none
             self._arrivals = Arrivals(self.inventory)
 
     def _clear_killed_switch(self) -> None:
         if self._owned is not None and self._update:
-            with LATE_IMPORT:
-                from peer.files.deliveries.keep_user_edits import (
-                    clear_killed_switch,  # only an update loads it
-                )
             clear_killed_switch(self._owned)
 
     @property
@@ -138,9 +131,6 @@ class Delivery:
         return None if self._owned is None or self._owned.deletes else self._owned
 
     def _compare(self) -> Update:
-        with LATE_IMPORT:
-            from peer.files.deliveries.inventory import Inventory
-            from peer.files.deliveries.update import Update
         manifests = None if self._owned is None else self._owned.written.manifests
         self.inventory = self.inventory or Inventory(self._destination, manifests=manifests)
         self.changes = Update(
@@ -156,8 +146,6 @@ class Delivery:
         return self.changes
 
     def _leave_out_refused(self, live: LiveFetch) -> None:
-        with LATE_IMPORT:
-            from peer.files.deliveries.refusals import refused_arrivals
         manifest, partial, changes = self._manifest, self._partial, self.changes
         partial.narrow(live.without_left_out(manifest, partial.selected))
         found = None if changes is None else changes.first.found
@@ -209,8 +197,6 @@ class Delivery:
         confirm()
         self._sync_once()  # the destination may have appeared meanwhile
         if self._is_tree and self._update and exists(self._destination):
-            with LATE_IMPORT:
-                from peer.files.deliveries.delivery_lock import turn_at
             self._held.enter_context(turn_at(self._destination, self._partial.path, on_piece))
         if self._update:
             check_at_the_end(self._destination, tree=self._is_tree)
@@ -299,9 +285,6 @@ class Delivery:
         failpoints.reach("finish.moved")
 
     def _move_update(self) -> None:
-        with LATE_IMPORT:
-            from peer.files.deliveries.moving_along import MovingAlong
-            from peer.files.deliveries.rename_plan import Plan
         owned, changes, final = self._owned, self.changes, self._destination
         if changes is None:
             is_whole = self._is_tree and self._live is None and not self._by_file
@@ -320,8 +303,6 @@ class Delivery:
             owned.own_files = changes.own_files()
 
     def _switch(self) -> Switch:
-        with LATE_IMPORT:
-            from peer.files.deliveries.keep_user_edits import Switch
         return Switch(
             self._destination,
             self._manifest,

@@ -18,6 +18,7 @@ from peer.content.manifest import Manifest, content_id
 from peer.files.destination import part_path
 from peer.files.partials.leftovers import existing_partial
 from peer.files.partials.partial import is_held, remove_left
+from peer.files.source.scan import scan, scan_without_times
 from peer.files.source.scanned import Scanned
 from peer.files.volume import Volume, volume_at
 from peer.progress import Fetched, Progress
@@ -25,7 +26,6 @@ from tracker_raft.errors import LocalError, P2PError
 from tracker_raft.protocol.fields import ContentId
 from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.system import real_time as time
-from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 if TYPE_CHECKING:
     from peer.files.deliveries.inventory import Inventory
@@ -116,8 +116,6 @@ class LocalCopy(Struct, frozen=True):
         return None if here is None else self._if_content(here)
 
     def _hashed_with(self, piece_bytes: int | None) -> Scanned | None:
-        with LATE_IMPORT:
-            from peer.files.source.scan import scan, scan_without_times  # most destinations are new
         try:
             try:
                 return self._scan_untouched(scan, piece_bytes)

@@ -20,15 +20,14 @@ from typing import TYPE_CHECKING
 from peer.content.manifest import FileEntry, Manifest
 from peer.content.paths import entry_at, is_within, part_of
 from peer.files.deliveries.delivered_versions import WrittenVersions
+from peer.files.deliveries.known_files import KnownFiles
 from peer.files.deliveries.records import was_shared
 from peer.progress import Fetched
 from tracker_raft.support.output.last_resort import always_heard
 from tracker_raft.support.output.units import first_few
-from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 if TYPE_CHECKING:
     from peer.files.deliveries.inventory import Inventory
-    from peer.files.deliveries.known_files import KnownFiles
 
 Selects = Callable[[str], bool]
 """Says whether the patterns of a fetch match a path."""
@@ -70,10 +69,6 @@ class Ownership:
     def known(self, inventory: Inventory | None = None, new: Manifest | None = None) -> KnownFiles:
         """Return the files that may be destroyed. A file of the user's is among them only if the
         ``new`` version puts the same bytes in its place."""
-        with LATE_IMPORT:
-            from peer.files.deliveries.known_files import (
-                KnownFiles,  # a first copy destroys nothing
-            )
         manifests, notes = [*self.written.manifests.values()], self.written.notes
 
         def keeps_bytes(path: str) -> bool:

@@ -20,7 +20,7 @@ import os
 from contextlib import ExitStack, suppress
 from functools import cache
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from peer.files.destination import (
     FreeBytes,
@@ -40,9 +40,6 @@ from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system import syscalls
 from tracker_raft.support.system.own_files import make_directories, open_own
 from tracker_raft.support.system.user_dirs import user_state
-
-if TYPE_CHECKING:
-    pass
 
 KEY_FILE: Final = "partials.key"
 """The file in the user's state with the secret from which the names of partials are derived."""

@@ -19,7 +19,7 @@ from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from tracker_raft.support.system.late_imports import LATE_IMPORT
+from tracker_raft.support.system.write_watch import WriteWatch
 
 WATCHED_BYTES_MIN = 32 * 1024 * 1024
 """The smallest content whose files are watched with inotify. A smaller content is written in less
@@ -40,8 +40,6 @@ class OutsideWrites:
         self._doubted: set[int] = set()
         self._watch = None
         if content_bytes >= WATCHED_BYTES_MIN:
-            with LATE_IMPORT:
-                from tracker_raft.support.system.write_watch import WriteWatch
             self._watch = WriteWatch()
         self._lock = threading.Lock()
 

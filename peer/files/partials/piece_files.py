@@ -67,6 +67,7 @@ from peer.files.partials.resume import (
     pieces_in_partial,
 )
 from peer.files.partials.staging import copy_staged, staged_partial
+from peer.files.partials.unfinished import Unfinished
 from peer.files.partials.verification import count_damaged
 from peer.files.source.scanned import Scanned, SourceFile
 from peer.files.source.shared_files import Movable
@@ -74,7 +75,6 @@ from peer.files.volume import NO_ROOM, refused_names
 from tracker_raft.errors import BadRequest, Damaged, LocalError, NotFound
 from tracker_raft.protocol.failure_phrases import NO_SPACE
 from tracker_raft.support.system import real_time as time
-from tracker_raft.support.system.late_imports import LATE_IMPORT
 from tracker_raft.support.system.syscalls import release, reserve
 
 if TYPE_CHECKING:
@@ -463,8 +463,6 @@ class PieceFiles(Movable):
     def _leave_out(self, live: LiveFetch, lacking: list[int], ends: ExitStack) -> None:
         """Narrow the delivery to the complete files. The pieces of the others stay for the next
         fetch, once ``ends`` is closed."""
-        with LATE_IMPORT:
-            from peer.files.partials.unfinished import Unfinished  # most fetches lack nothing
         manifest, have, pieces_of = self.manifest, self.verified, self.manifest.pieces.pieces_of
         self._release_space()
         live.missing |= {manifest.files[file].path for file in lacking}

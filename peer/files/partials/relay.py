@@ -6,19 +6,14 @@ import os
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from peer.content.manifest import Kind, Manifest
 from peer.content.ranges import Ranges
-from peer.files.partials.inherited_pieces import Left
+from peer.files.partials.inherited_pieces import InheritedPieces, Left
 from peer.files.partials.leftovers import READ_FACTOR, pass_on
 from peer.files.partials.outside_writes import OutsideWrites, written_stamp
 from peer.files.partials.partial import Partial, allocated_bytes, remove_left
 from peer.progress import Spent
-from tracker_raft.support.system.late_imports import LATE_IMPORT
-
-if TYPE_CHECKING:
-    from peer.files.partials.inherited_pieces import InheritedPieces
 
 
 class Relay:
@@ -78,10 +73,6 @@ class Relay:
             return None
         if left.manifest.kind is not manifest.kind:
             return None
-        with LATE_IMPORT:
-            from peer.files.partials.inherited_pieces import (
-                InheritedPieces,  # most fetches have one version
-            )
         return InheritedPieces(left, partial, manifest, files)
 
     def end(self, *, keeps_partial: bool = False) -> None:

@@ -4,16 +4,13 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Iterable, Iterator, Mapping
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
+from peer.files.source.ignore_file import IgnoreFile
 from peer.files.source.listing import rules_at
 from peer.files.source.mistakes import IGNORE_FILE
 from tracker_raft.errors import P2PError
 from tracker_raft.support.bounded import put_newest
-from tracker_raft.support.system.late_imports import LATE_IMPORT
-
-if TYPE_CHECKING:
-    from peer.files.source.ignore_file import IgnoreFile
 
 PARSED_MAX: Final = 32
 
@@ -64,10 +61,6 @@ class Exclusions:
 
     def _rules(self, directory: str, stamps: bytes) -> IgnoreFile:
         if (rules := self._parsed.get((directory, stamps))) is None:
-            with LATE_IMPORT:
-                from peer.files.source.ignore_file import (
-                    IgnoreFile,  # few directories need its library
-                )
             rules = IgnoreFile(f"{self._top}/{directory}/{IGNORE_FILE}", directory)
             with self._lock:
                 put_newest(self._parsed, (directory, stamps), rules, PARSED_MAX)

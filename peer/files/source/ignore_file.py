@@ -12,16 +12,18 @@ Unlike in Git, a pattern also matches if it does so with all accents composed (N
 
 from __future__ import annotations
 
-import codecs
 import os
 import re
 from pathlib import Path
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 from unicodedata import normalize
 
-from pathspec import GitIgnoreSpec
-
 from tracker_raft.errors import BadRequest, TooLarge
+from tracker_raft.support.system.late_imports import LATE_IMPORT
+from tracker_raft.support.values import decoded
+
+if TYPE_CHECKING:
+    from pathspec import GitIgnoreSpec
 
 BYTES_MAX: Final = 1024 * 1024
 _DIRECTORY, _OTHER, _EITHER = "/\0d", "/\0f", "/\0?"
@@ -55,8 +57,8 @@ class IgnoreFile:
                     f"{place}, line {number}: cannot use the pattern {line!r}. Write '/' between "
                     f"names and around '**', and classes in ASCII, as in [0-9]; nothing was shared"
                 ) from None
-        self._spec = GitIgnoreSpec(patterns)
-        self._composed = self._spec if composed == patterns else GitIgnoreSpec(composed)
+        self._spec = _spec_class()(patterns)
+        self._composed = self._spec if composed == patterns else _spec_class()(composed)
 
     def ignores(self, path: str, is_directory: bool) -> bool | None:
         """Return whether the patterns ignore a path in the tree, or None if none of them matches
@@ -71,8 +73,14 @@ class IgnoreFile:
         return last.include
 
 
+def _spec_class() -> type[GitIgnoreSpec]:
+    with LATE_IMPORT:
+        from pathspec import GitIgnoreSpec  # it is large, and most folders have no ignore file
+    return GitIgnoreSpec
+
+
 def _compiled(line: str) -> list[Any]:
-    return [*GitIgnoreSpec.from_lines([_exact(line)]).patterns]
+    return [*_spec_class().from_lines([_exact(line)]).patterns]
 
 
 def _text(place: str) -> str:
@@ -82,14 +90,10 @@ def _text(place: str) -> str:
         data = file.read(BYTES_MAX + 1)
     if len(data) > BYTES_MAX:
         raise TooLarge(f"{place} has more than {BYTES_MAX} bytes; nothing was shared. Shorten it")
-    is_wide = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
     try:
-        text = data.decode("utf-16" if is_wide else "utf-8-sig")
-    except UnicodeError:
-        text = None
-    if text is None or "\0" in text:
-        raise BadRequest(f"{place} is not UTF-8 text; save it as UTF-8. Nothing was shared")
-    return text
+        return decoded(data)
+    except BadRequest as error:
+        raise BadRequest(f"{place}: {error}. Nothing was shared") from None
 
 
 def _lines(text: str) -> list[str]:

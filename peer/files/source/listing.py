@@ -21,7 +21,7 @@ import os
 import stat
 import sys
 from collections.abc import Iterator, Mapping
-from typing import TYPE_CHECKING, NamedTuple, Protocol
+from typing import NamedTuple, Protocol
 
 from msgspec import Struct, field
 
@@ -31,17 +31,14 @@ from peer.files.missing import NoSuchPath
 from peer.files.mounts import type_name
 from peer.files.source import mistakes, protected
 from peer.files.source.hash_cache import stamps_of
+from peer.files.source.ignore_file import IgnoreFile
 from peer.files.source.mistakes import IGNORE_FILE, FromOutside, MistypedExclusion
 from peer.files.source.protected import Protected
 from peer.files.source.scanned import SourceFile as SourceFile
 from peer.files.source.selection import Selection
 from peer.files.source.shareable import check_empty
 from tracker_raft.errors import BadRequest, LocalError, P2PError, TooLarge
-from tracker_raft.support.system.late_imports import LATE_IMPORT
 from tracker_raft.support.system.streams import UTF8_HINT, names_are_utf8
-
-if TYPE_CHECKING:
-    from peer.files.source.ignore_file import IgnoreFile
 
 
 class ListedFile(NamedTuple):  # faster to create than a dataclass; there may be a million
@@ -248,8 +245,6 @@ def entered(found: Listing, directory: Directory) -> Directory:
     found.entered.append(place)
     if found.selection is None or not os.path.lexists(f"{place}/{IGNORE_FILE}"):
         return directory
-    with LATE_IMPORT:
-        from peer.files.source.ignore_file import IgnoreFile  # few directories need its library
     found.rules[inside] = rules_at(place) or b""  # first, so that they are never too new
     own = IgnoreFile(f"{place}/{IGNORE_FILE}", inside)
     return directory._replace(ignore_files=(own, *ignore_files))

@@ -12,6 +12,7 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Final, NoReturn, Self
 
+from peer import preloading
 from peer.assembly import PeerParts
 from peer.fetching_peer import FetchingPeer, parts_of
 from peer.fleet.agent.core import AgentCore
@@ -86,6 +87,7 @@ class Agent:
         labels_file: Path | None = None,
         switch_limit_s: Callable[[str], float] = lambda reference: math.inf,
     ) -> None:
+        preloading.for_subscriber()
         parts = parts_of(peer)
         fetcher, host = parts.fetcher, parts.host
         file = None if labels_file is None else LabelsFile(labels_file, labels or {}, on_event)

@@ -10,7 +10,7 @@ from typing import Final
 from peer.tasks import Scope
 from tracker_raft.errors import BadRequest
 from tracker_raft.fleet.protocol.agents import HOST_LABEL, join_labels
-from tracker_raft.support.values import labels_of
+from tracker_raft.support.values import decoded, labels_of
 
 LOOK_S: Final = 2.0
 FILE_BYTES_MAX: Final = 1 << 16
@@ -68,8 +68,8 @@ class LabelsFile:
                 data = file.read(FILE_BYTES_MAX + 1)
             if len(data) > FILE_BYTES_MAX:
                 raise BadRequest(f"it has over {FILE_BYTES_MAX} bytes")
-            labels = {**self._fixed, **labels_in(data.decode("utf-8-sig"))}
+            labels = {**self._fixed, **labels_in(decoded(data))}
             join_labels(labels)  # together they may be too many
-        except (OSError, UnicodeDecodeError, BadRequest) as error:
+        except (OSError, BadRequest) as error:
             raise BadRequest(f"cannot use the labels file {self._path}: {error}") from error
         return labels

@@ -6,15 +6,11 @@ import dataclasses
 import threading
 from collections.abc import Callable
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from peer.fetching.cancelling import cancellable
 from peer.fetching.fetcher import Fetcher
 from peer.progress import Progress
 from peer.transfer.download.request import FetchRequest, Resolved
-
-if TYPE_CHECKING:
-    pass
 
 
 def locate(

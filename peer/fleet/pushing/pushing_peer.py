@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import BinaryIO
 
 from peer.fetching_peer import FetchingPeer, parts_of
+from peer.opening import opener_of
 from tracker_raft.client.tracker_client import TrackerClient
 
 
@@ -27,4 +28,4 @@ class PushingPeer:
     def open(self, content: bytes, path: str, *, on_demand: bool) -> BinaryIO:
         """Open a file of a content whose name was resolved before."""
         with self._parts.fetcher.work.interruptible_call():
-            return self._parts.opener().open_content(content, path, None, on_demand=on_demand)
+            return opener_of(self._parts).open_content(content, path, None, on_demand=on_demand)

@@ -16,6 +16,7 @@ from peer.gateways.fsspec.errors import as_os_errors
 from peer.gateways.fsspec.names import VersionEntry
 from peer.gateways.fsspec.scans import version_gone
 from peer.gateways.holds import is_dropped
+from peer.opening import opener_of
 from peer.transfer.download.errors import NoSource
 from tracker_raft.errors import P2PError
 
@@ -112,10 +113,8 @@ class P2PFile(AbstractBufferedFile):  # type: ignore[misc]  # fsspec has no type
     def _opened(self, *, on_demand: bool) -> BinaryIO:
         if self._file is None:
             names, place = self.fs.names, self._place
-            self._file = (
-                parts_of(names.peer)
-                .opener()
-                .open_content(place.content, place.path, names.stall_timeout_s, on_demand=on_demand)
+            self._file = opener_of(parts_of(names.peer)).open_content(
+                place.content, place.path, names.stall_timeout_s, on_demand=on_demand
             )
             _open.add(self._file)
         return self._file

@@ -19,7 +19,7 @@ from fsspec.callbacks import DEFAULT_CALLBACK
 from fsspec.spec import AbstractFileSystem
 from fsspec.utils import isfilelike
 
-from peer.api import PeerSettings
+from peer.api.settings import PeerSettings
 from peer.files.deliveries.delivery import whole_file
 from peer.fleet.own_changes import outdate
 from peer.gateways.fsspec.connections import Connection, connect

@@ -23,6 +23,7 @@ from peer.gateways.fsspec.scans import Scans
 from peer.gateways.holds import is_freed
 from peer.gateways.polls import Ask
 from peer.gateways.references import meanings
+from peer.opening import opener_of
 from peer.origins.source import first_bound
 from peer.peer import Peer
 from peer.transfer.download.request import Resolved
@@ -284,7 +285,7 @@ class Names:
         if (last := self._last) is None or last[0] != content:
             last = self._last = (
                 content,
-                parts_of(self.peer).opener().index(content, self.stall_timeout_s).tree,
+                opener_of(parts_of(self.peer)).index(content, self.stall_timeout_s).tree,
             )
         return last[1]
 

@@ -8,6 +8,7 @@ import logging
 import os
 import re
 import subprocess
+import tomllib
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
@@ -20,6 +21,9 @@ REFRESH: Final = "Refresh "
 """The start of a login that is an identity token, which only a realm takes."""
 HELPER_S: Final = 20.0
 _DOCKER_KEY: Final = "https://index.docker.io/v1/"
+SYSTEM_REGISTRIES: Final = Path("/etc/containers/registries.conf")
+_AUTH_FILES: Final = "containers-auth.json"
+"""The name that stands for the files of logins among podman's credential helpers."""
 _LEGACY: Final = ".dockercfg"
 _RUNTIME: Final = (
     "/run/containers/{user}/auth.json",
@@ -34,6 +38,49 @@ _log = logging.getLogger(__name__)
 def own_login(repository: Repository) -> str:
     """Return this user's ``Authorization`` value for a repository, or "" if the user has no login
     there."""
+    for helper in dict.fromkeys([*_default_helpers(), _AUTH_FILES]):
+        try:
+            if helper == _AUTH_FILES:
+                login = _login_in_files(repository)
+            else:
+                login = _from_helper(helper, repository.registry)
+        except AttributeError, TypeError, ValueError:  # the error may quote the secret
+            _log.warning("docker-credential-%s gave no login: its answer is malformed", helper)
+            continue
+        if login:
+            return login
+    return own_credentials(f"https://{repository.server}/").get("Authorization", "")
+
+
+def _default_helpers() -> list[str]:
+    """Return podman's credential helpers for all registries. The last file that names some
+    counts."""
+    helpers: list[str] = []
+    for path in _registries_files():
+        try:
+            named = tomllib.loads(path.read_text(encoding="utf-8")).get("credential-helpers")
+        except FileNotFoundError, NotADirectoryError:
+            continue
+        except (OSError, ValueError) as error:
+            _log.warning("the credential helpers in %s are not used: %s", path, error)
+            continue
+        if isinstance(named, list):
+            helpers = [*map(str, named)]
+    return helpers
+
+
+def _registries_files() -> Iterator[Path]:
+    """Yield podman's ``registries.conf`` and its drop-in files. A user's own one hides those of the
+    system."""
+    own = Path(os.path.expanduser("~/.config/containers/registries.conf"))  # noqa: PTH111 no error
+    named = os.environ.get("CONTAINERS_REGISTRIES_CONF")
+    has_own = not named and os.path.exists(own)  # noqa: PTH110 no error
+    yield Path(named) if named else own if has_own else SYSTEM_REGISTRIES
+    for main in [own] if has_own else [SYSTEM_REGISTRIES, own]:
+        yield from sorted(Path(f"{main}.d").glob("*.conf"))
+
+
+def _login_in_files(repository: Repository) -> str:
     for path in _files():
         try:
             found = json.loads(Path(path).read_bytes())
@@ -47,7 +94,7 @@ def own_login(repository: Repository) -> str:
             _log.warning("the logins in %s are not used: %s", path, error.strerror)
         except AttributeError, TypeError, ValueError:  # the error may quote the file
             _log.warning("the logins in %s are not used: the file is malformed", path)
-    return own_credentials(f"https://{repository.server}/").get("Authorization", "")
+    return ""
 
 
 def _files() -> Iterator[str]:

@@ -13,7 +13,6 @@ import threading
 from collections.abc import Callable, Hashable, Iterator
 from copy import replace
 from functools import partial
-from typing import TYPE_CHECKING
 
 from msgspec import Struct, field
 
@@ -27,9 +26,11 @@ from peer.tasks import Scope, interrupted_by
 from peer.trackers import Trackers, serve_all_users
 from peer.transfer.announce.equal_copies import combined
 from peer.transfer.announce.file_monitor import FileMonitor
+from peer.transfer.announce.invited import InvitationListener
 from peer.transfer.announce.lease import PeerLease
 from peer.transfer.announce.listen_address import ListenAddress, local_address
 from peer.transfer.announce.other_seeders import Dialler
+from peer.transfer.announce.some_files import SomeFiles
 from peer.transfer.announce.tracker_location import TrackerLocation
 from peer.transfer.delta.base import FindBase
 from peer.transfer.protocol.tls import PeerTls
@@ -43,11 +44,6 @@ from tracker_raft.support.net.own_addresses import is_own, loopback
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system.at_exit import close_at_exit
 from tracker_raft.support.system.bell import Bell
-from tracker_raft.support.system.late_imports import LATE_IMPORT
-
-if TYPE_CHECKING:
-    from peer.transfer.announce.invited import InvitationListener
-    from peer.transfer.announce.some_files import SomeFiles
 
 Withdrawn = Callable[[str], object]
 """A callback that receives the reason when a content is withdrawn. It runs in another thread."""
@@ -290,8 +286,6 @@ class SharingService:
         peer serves only its own machine, whose peers can always connect."""
         if self._place.advertise is None and is_loopback(address.host):
             return None
-        with LATE_IMPORT:
-            from peer.transfer.announce.invited import InvitationListener
         open_feed = partial(SwarmClient(self._trackers).invitations, self._peer)
         return InvitationListener(seeder, open_feed, self._location.any_local, self._scope)
 
@@ -403,8 +397,6 @@ class SharingService:
         self, manifest: Manifest, own: Scanned, *, only_ends: bool = False
     ) -> Iterator[SomeFiles]:
         """Serve the files ``own`` as a part of ``manifest`` during the block."""
-        with LATE_IMPORT:
-            from peer.transfer.announce.some_files import SomeFiles  # only a push needs it
         files = SharedFiles(own, self._open_files)
         content = SomeFiles(manifest, files, only_ends=only_ends)
         with contextlib.ExitStack() as ends:

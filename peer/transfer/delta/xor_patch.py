@@ -78,18 +78,12 @@ def _in_whole_words(data: bytes | memoryview) -> bytes | memoryview:
     return b"".join([data, bytes(padding)]) if padding else data
 
 
-def apply_xor_patch(patch: bytes, reference: bytes | memoryview) -> memoryview | None:
-    """Return a patched copy of ``reference``, or None if ``patch`` is invalid.
+def patch_in_place(patch: bytes, reference: memoryview) -> bool:
+    """Apply an XOR patch to ``reference`` in place. Return False if the patch is invalid.
 
-    Patching the result gives ``reference`` again. Whatever the patch contains, at most five times
+    Patching the result gives ``reference`` again. Whatever the patch contains, at most four times
     the size of ``reference`` is allocated.
     """
-    data = memoryview(bytearray(reference))
-    return data if patch_in_place(patch, data) else None
-
-
-def patch_in_place(patch: bytes, reference: memoryview) -> bool:
-    """Apply an XOR patch to ``reference`` in place. Return False if the patch is invalid."""
     import numpy as np
     import zstandard
 

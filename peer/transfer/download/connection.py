@@ -17,6 +17,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from typing import NamedTuple
 
+from peer.content.difference import applied
 from peer.content.manifest import Manifest
 from peer.content.ranges import Ranges
 from peer.files.partials.piece_files import PieceFiles
@@ -33,7 +34,6 @@ from tracker_raft.protocol.operation import Operation
 from tracker_raft.protocol.records import PeerRecord
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system import syscalls
-from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 EARLY_BITMAP_BYTES = 4096
 """The largest piece bitmap that is parsed before the manifest has arrived. It holds at most some
@@ -291,8 +291,6 @@ class BorrowedConnection:
 
     def _rebuilt(self, base: Manifest, difference: bytearray) -> Rebuilt | None:
         """Return the manifest of the content, or None if ``difference`` does not lead to it."""
-        with LATE_IMPORT:
-            from peer.content.difference import applied
         with suppress(BadRequest):
             manifest = applied(base, bytes(difference), self._task.manifest_bytes_max)
             if manifest.id == self._task.content:

@@ -47,6 +47,7 @@ from peer.progress import AgentProgress, Fetched, Progress, RateMeter
 from peer.support.counters import DownloadCounts, FetchCounters
 from peer.tasks import Cancel, Scope
 from peer.tasks.scope import Closing
+from peer.transfer.delta.receiving import DeltaReceiver
 from peer.transfer.download.arriving import Demand
 from peer.transfer.download.connection_owner import IdleConnection, Rebuilt
 from peer.transfer.download.connections import DownloadConnections
@@ -54,6 +55,7 @@ from peer.transfer.download.equal_pieces import Copies
 from peer.transfer.download.errors import Cancelled, NoSource
 from peer.transfer.download.giving_up import TURN_S_MAX, Shortage, Silence
 from peer.transfer.download.interfaces import PieceSource, TrackerView
+from peer.transfer.download.missing_files import named
 from peer.transfer.download.neighbours import Neighbours
 from peer.transfer.download.options import DEFAULTS, DownloadOptions
 from peer.transfer.download.partial_service import PartialService
@@ -77,11 +79,9 @@ from tracker_raft.errors import BadRequest, Busy, P2PError, Unavailable
 from tracker_raft.protocol.fields import ContentId
 from tracker_raft.protocol.records import PeerRecord
 from tracker_raft.support.system import real_time as time
-from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 if TYPE_CHECKING:
     from peer.files.live_fetch import LiveFetch
-    from peer.transfer.delta.receiving import DeltaReceiver
 
 TICK_S = 0.1
 """The interval at which a download checks its time limits and reports progress."""
@@ -519,8 +519,6 @@ class Download:
         replaces = self._options.update and exists(self._destination)
         if self._source is not None or (previous is None and not replaces):
             return None
-        with LATE_IMPORT:
-            from peer.transfer.delta.receiving import DeltaReceiver  # most fetches have no base
         sender = self._service.deltas
         return DeltaReceiver(store, previous, self._may_read, sender, self._scope.cancel)
 
@@ -742,8 +740,6 @@ class Download:
         """Name what the download waits for."""
         if self.store is None:
             return "the list of files"
-        with LATE_IMPORT:
-            from peer.transfer.download.missing_files import named  # most downloads never wait
         awaited = self.swarm.awaited()
         return named(self.store.manifest, awaited) if awaited else ""
 

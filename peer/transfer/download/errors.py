@@ -2,12 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from tracker_raft.errors import P2PError, Unavailable
-
-if TYPE_CHECKING:
-    pass
 
 
 class NoSource(Unavailable):

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from msgspec import Struct
 
 from peer.content.manifest import Kind, Manifest
@@ -11,10 +9,6 @@ from peer.content.ranges import Ranges
 from peer.transfer.download.missing_files import remedy
 from tracker_raft.protocol import failure_phrases
 from tracker_raft.support.net import nat
-
-if TYPE_CHECKING:
-    pass
-
 
 TURN_S_MAX = 1.0
 """The most that one pass of the supervising loop adds to the peers' time of silence. A longer pass

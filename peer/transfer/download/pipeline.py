@@ -12,7 +12,6 @@ import itertools
 from collections import deque
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
@@ -20,6 +19,7 @@ from peer.content.pieces import Run, Span, batches
 from peer.files.partials.piece_files import PieceFiles
 from peer.limits import DELTA_BYTES_MAX, RUN_BYTES_MAX
 from peer.support.file_buffer import file_buffer
+from peer.transfer.delta.exchange import DeltaExchange, RunDelta
 from peer.transfer.download.connection import BorrowedConnection
 from peer.transfer.download.connection_owner import ConnectionOwner
 from peer.transfer.protocol import messages
@@ -39,10 +39,6 @@ from tracker_raft.errors import BadRequest, Busy
 from tracker_raft.protocol.records import PeerRecord
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system import syscalls
-from tracker_raft.support.system.late_imports import LATE_IMPORT
-
-if TYPE_CHECKING:
-    from peer.transfer.delta.exchange import DeltaExchange, RunDelta
 
 BUFFER_BYTES_MIN = 256 * 1024
 """The smallest batch size for receiving. Small pieces are received together, up to this size."""
@@ -355,8 +351,6 @@ class DownloadConnection(BorrowedConnection):
     def _begin_deltas(self) -> None:
         """Learn whether the base has anything in common with the content. No request is
         outstanding."""
-        with LATE_IMPORT:
-            from peer.transfer.delta.exchange import DeltaExchange  # most fetches have no base
         with self._task.changed:
             deltas, has = self._task.deltas, self._task.swarm.has_of(self.peer)
         assert deltas is not None

@@ -23,6 +23,7 @@ from peer.tasks.waiting import Slots
 from peer.transfer.protocol.connection import AddressCheck, Lost, NotDialled, PeerConnection
 from peer.transfer.protocol.messages import Answered
 from peer.transfer.protocol.tls import PeerTls
+from peer.transfer.swarm.absences import Absences
 from peer.transfer.swarm.budget import Budget
 from peer.transfer.swarm.lending import CONNECTIONS_MAX, IDLE_MAX, IDLE_S, Lender, Loan, LoanState
 from tracker_raft.config import Address
@@ -30,7 +31,6 @@ from tracker_raft.errors import P2PError
 from tracker_raft.protocol.records import PeerRecord
 from tracker_raft.support.system import descriptors
 from tracker_raft.support.system import real_time as time
-from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 if TYPE_CHECKING:
     from peer.transfer.swarm.absences import Absences
@@ -82,7 +82,7 @@ class PeerPool:
         self._decided_s = 0.0
         self._expiry: Loop | None = None
         self._requests = Slots(REQUESTS_MAX)
-        self._absences: Absences | None = None
+        self._absences = Absences()
         """It is made when the first peer does not answer."""
 
     def of_this_process(self) -> PeerPool:
@@ -270,29 +270,20 @@ class PeerPool:
 
     def missed(self, record: PeerRecord, dialled_s: float, now_s: float) -> None:
         """Record that a download still waits for a peer that it has dialled at ``dialled_s``."""
-        if self._absences is None:
-            try:
-                with LATE_IMPORT:
-                    from peer.transfer.swarm.absences import Absences
-            except OSError, ImportError:  # the dial too has failed for lack of descriptors
-                return
         with self._lock:
-            if self._absences is None:
-                self._absences = Absences()
             self._absences.missed(record.peer, record.address, dialled_s, now_s)
 
     def forget_absence(self, peer: str) -> None:
         """Record that ``peer`` has shown a sign of life, or that its silence proves nothing."""
-        if self._absences is not None:
-            with self._lock:
-                self._absences.forget(peer, time.monotonic())
+        with self._lock:
+            self._absences.forget(peer, time.monotonic())
 
     def absent(self, records: Iterable[PeerRecord], now_s: float) -> dict[str, float]:
         """Return the absent ones of these peers, and how long downloads have waited for each."""
-        if (absences := self._absences) is None:
-            return {}
         with self._lock:
-            found = ((one.peer, absences.waited_s(one.peer, one.address, now_s)) for one in records)
+            found = (
+                (one.peer, self._absences.waited_s(one.peer, one.address, now_s)) for one in records
+            )
             return {peer: waited_s for peer, waited_s in found if waited_s is not None}
 
     # -- the trackers -----------------------------------------------------------------------------

@@ -47,6 +47,7 @@ from peer.support.boundary import BOUNDARY
 from peer.support.throttle import Throttle
 from peer.tasks import Scope
 from peer.transfer.delta.base import Base, FindBase
+from peer.transfer.delta.sending import DeltaSender
 from peer.transfer.protocol.channel import Channel, close, in_the_clear, shut
 from peer.transfer.protocol.connection import tune
 from peer.transfer.protocol.messages import BASE_BYTES_MIN
@@ -55,6 +56,7 @@ from peer.transfer.upload.announcements import Announcements, Knows, OnPeer
 from peer.transfer.upload.bans import BAN_S, Bans
 from peer.transfer.upload.borrowers import Borrowers
 from peer.transfer.upload.connection import UploadConnection
+from peer.transfer.upload.history import FindManifest, ManifestHistory
 from peer.transfer.upload.send_queue import SendQueue
 from peer.transfer.upload.slots import Slots
 from tracker_raft.config import Address, require_loopback
@@ -73,12 +75,9 @@ from tracker_raft.support.net.local_users import LocalUsers, for_other_user
 from tracker_raft.support.net.tcp import GONE
 from tracker_raft.support.system import descriptors, forks
 from tracker_raft.support.system import real_time as time
-from tracker_raft.support.system.late_imports import LATE_IMPORT
 from tracker_raft.support.system.syscalls import Waker
 
 if TYPE_CHECKING:
-    from peer.transfer.delta.sending import DeltaSender
-    from peer.transfer.upload.history import FindManifest, ManifestHistory
     from peer.transfer.upload.interfaces import TakeIn
 
 ACCEPT_PAUSE_MIN_S, ACCEPT_PAUSE_MAX_S = 0.05, 1.0
@@ -230,8 +229,6 @@ class Seeder:
         """The maker of this seeder's deltas. Most seeders send none, so its first use builds it."""
         if self._deltas is not None:
             return self._deltas
-        with LATE_IMPORT:
-            from peer.transfer.delta.sending import DeltaSender
         made = DeltaSender(self._served_base, self._other_bases, scope=self._scope)
         with self._lock:
             self._deltas = self._deltas or made
@@ -256,8 +253,6 @@ class Seeder:
         """The older manifests that this seeder knows. Its first use builds it."""
         if self._history is not None:
             return self._history
-        with LATE_IMPORT:
-            from peer.transfer.upload.history import ManifestHistory
         with self._lock:
             self._history = self._history or ManifestHistory(self._served, self._other_manifests)
             return self._history

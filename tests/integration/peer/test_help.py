@@ -19,7 +19,7 @@ from tracker_raft.support.member_groups import members_of
 
 import peer
 import tracker_raft
-from peer.api import PeerSettings
+from peer.api.settings import PeerSettings
 from peer.fleet.agent.switching import Name
 from peer.transfer.protocol.messages import Invited, ShowTicket
 from tracker_raft import Address, BadRequest, Cluster, Reply, TrackerClient, testing

@@ -13,7 +13,7 @@ from fake_client import FakeClient
 import peer as peer_package
 import tracker_raft
 from peer import NoSource, Peer, Progress
-from peer.api import PeerSettings
+from peer.api.settings import PeerSettings
 from peer.gateways.host import HostAgent
 from tracker_raft import BadRequest, ContentId, FileRecord, Unavailable, errors
 

@@ -9,7 +9,8 @@ from origins.origin_server import OriginServer
 from peer_limits import be_patient
 from waiting import wait_until
 
-from peer import Peer, following
+from peer import Peer
+from peer.following import blocking
 from tracker_raft.cluster.local import Cluster
 
 pytestmark = [pytest.mark.full, pytest.mark.usefixtures("own_machine")]
@@ -36,7 +37,7 @@ def test_it_is_read_once_and_then_followed(own_machine, monkeypatch, seed):
         monkeypatch.setattr(client, "origin", lambda *a, **k: asked.append(1) or origin(*a, **k))
 
         def follow():
-            for fetched in following.follow(
+            for fetched in blocking.follow(
                 "m",
                 copy,
                 peer=peer,

@@ -30,6 +30,7 @@ from weakref import WeakKeyDictionary
 from tracker_raft.config import HttpConfig
 from tracker_raft.errors import LocalError, P2PError
 from tracker_raft.identity.credentials import Credentials, Trust, for_server, trust_in
+from tracker_raft.identity.issuer import Issuer
 from tracker_raft.identity.principal import SERVER_NAME
 from tracker_raft.identity.protection import Protection
 from tracker_raft.support.net.tls import FallbackContext
@@ -148,7 +149,6 @@ class Https:
             return _Shown(context, base, load_given(context, given, self._config.key))
         assert own is not None
         # Imported here: it is slow, and a cluster without identity does not need it.
-        from tracker_raft.identity.issuer import Issuer
 
         signed, for_browsers = Issuer.load(own.directory).for_https(self._hosts)
         context.fallback = _new_context(own)

@@ -7,16 +7,15 @@ serves, while the socket listens already.
 from __future__ import annotations
 
 import asyncio
-import importlib
 import logging
 import socket
 import ssl
 from collections.abc import Callable
-from typing import TYPE_CHECKING
 
 from tracker_raft.admin.monitoring.fleet_view import FleetView
 from tracker_raft.admin.monitoring.https import load_given
 from tracker_raft.admin.monitoring.members import MemberReports
+from tracker_raft.admin.monitoring.site import Site
 from tracker_raft.admin.monitoring.source import TrackerParts
 from tracker_raft.admin.monitoring.stats import Measured, Stats
 from tracker_raft.config import Address, HttpConfig
@@ -28,9 +27,6 @@ from tracker_raft.support.net import sockets
 from tracker_raft.support.net.own_addresses import loopback
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system import tasks
-
-if TYPE_CHECKING:
-    from tracker_raft.admin.monitoring.site import Site
 
 log = logging.getLogger(__name__)
 
@@ -110,8 +106,7 @@ class Monitor:
         return source.has_caught_up(self.reports) and not source.missing_links(self.reports)
 
     def start(self) -> None:
-        """Start the task that watches the tracker. It serves HTTP once the libraries for that are
-        loaded."""
+        """Start the task that watches the tracker. It also serves HTTP."""
         loop = asyncio.get_running_loop()
         self._task = tasks.lasting(loop, self._boundary, "monitoring", self._watch)
 
@@ -141,9 +136,7 @@ class Monitor:
 
     async def _watch(self) -> None:
         if self._listening and self._site is None:
-            name = "tracker_raft.admin.monitoring.site"
-            module = await asyncio.to_thread(importlib.import_module, name)
-            site: Site = module.Site(self.source, self.measured, self.stats, self._fleet)
+            site = Site(self.source, self.measured, self.stats, self._fleet)
             await site.https.refresh()
             self._site = site
             site.port.serve(self._listening)

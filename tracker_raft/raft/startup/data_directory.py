@@ -9,6 +9,8 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 from tracker_raft.errors import LocalError, P2PError
+from tracker_raft.raft.log.directory import Directory
+from tracker_raft.raft.startup.verify import identity_of
 from tracker_raft.support.system import forks, locks
 from tracker_raft.support.system.own_files import FILE_MODE, make_directories
 
@@ -93,8 +95,6 @@ def why_removed(directory: Path) -> str | None:
 def known_cluster(data_dir: Path) -> str | None:
     """The name of the cluster in a directory that was used before; None for a new one."""
     # Imported here: it loads the consensus code, which is rarely needed at this point.
-    from tracker_raft.raft.log.directory import Directory
-    from tracker_raft.raft.startup.verify import identity_of
 
     if data_dir.is_dir():
         storage = Directory(data_dir)

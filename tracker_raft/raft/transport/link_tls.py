@@ -12,6 +12,7 @@ from collections.abc import Callable
 from weakref import WeakKeyDictionary
 
 from tracker_raft.errors import BadRequest
+from tracker_raft.identity.authority import certified_key
 from tracker_raft.identity.credentials import Trust
 from tracker_raft.identity.principal import AccessRole, Principal
 from tracker_raft.identity.protection import Protection
@@ -88,7 +89,6 @@ class LinkTls:
         if not is_secure(transport):
             return ""
         # Imported here: it is slow, and only trackers with identity need it.
-        from tracker_raft.identity.authority import certified_key
 
         return certified_key(transport.get_extra_info("ssl_object").getpeercert(True))
 

@@ -17,7 +17,8 @@ from waiting import wait_until
 import peer
 from peer.cli.follow import follow as command
 from peer.files.partials.partial import Partial
-from peer.following import follow, name_lookups
+from peer.following import name_lookups
+from peer.following.blocking import follow
 from peer.following.options import FollowOptions
 from peer.following.replaced import ReplacedInPlace
 from peer.following.serve_policy import ServePolicy

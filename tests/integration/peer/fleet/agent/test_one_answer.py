@@ -13,7 +13,6 @@ from signing_team import Team
 from waiting import LIMIT_S, wait_until
 
 import peer
-from peer import following
 from peer.files.source.scan import scan
 from peer.fleet.agent.guard import note_holder
 from peer.fleet.agent.paths import PlacedPaths
@@ -26,7 +25,7 @@ from peer.fleet.store.local.link_history import LinkHistory
 from peer.fleet.store.local.links import Links
 from peer.fleet.store.local.location import advertised
 from peer.fleet.store.store import ContentStore
-from peer.following import name_lookups
+from peer.following import blocking, name_lookups
 from peer.following.options import FollowOptions
 from peer.tasks import Cancel
 from tracker_raft.errors import NotFound, NotTrusted, Unavailable
@@ -207,14 +206,14 @@ def test_the_given_signer_is_checked_for_the_version_of_the_link(tmp_path, monke
 
 def test_a_follower_without_a_token_gets_the_version_of_the_link(host):
     to, client = host.site.directory / "followed", host.site.trackers
-    with closing(following.follow(TAG, to, peer=host.job, client=client)) as versions:
+    with closing(blocking.follow(TAG, to, peer=host.job, client=client)) as versions:
         assert next(versions).content == host.one.content
 
 
 def test_a_follower_gets_each_move_of_the_link(host):
     stop, seen = threading.Event(), []
     to, client = host.site.directory / "followed", host.site.trackers
-    versions = following.follow(
+    versions = blocking.follow(
         TAG, to, peer=host.job, client=client, cancel=stop, on_version=seen.append
     )
     with closing(versions):

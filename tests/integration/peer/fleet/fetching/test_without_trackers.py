@@ -22,7 +22,7 @@ from peer_limits import be_patient
 from peer_world import QUICK, small_pieces
 from waiting import wait_until
 
-from peer import Peer, following
+from peer import Peer
 from peer.fetching import hedged, resolver, short_ids
 from peer.fleet.agent_socket import location as agent_location
 from peer.fleet.agent_socket import silence
@@ -30,6 +30,7 @@ from peer.fleet.agent_socket.connection import AgentFailed, AgentSilent, LocalAg
 from peer.fleet.store.local.bindings import ARRIVAL_S, Bindings
 from peer.fleet.store.local.location import advertised
 from peer.fleet.store.store import ContentStore
+from peer.following import blocking
 from peer.reading.checked_file import PublishedFile
 from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.cluster.local import Cluster
@@ -116,7 +117,7 @@ def test_each_call_works_without_trackers(world: World, with_agent: bool) -> Non
         assert part.bytes_resumed == part.bytes == 3
         assert world.job.fetch(world.content, f"{world.directory}/in/").path.name == "m"
         to = world.directory / "followed"
-        versions = following.follow("m", to, peer=world.job, client=world.trackers, link=True)
+        versions = blocking.follow("m", to, peer=world.job, client=world.trackers, link=True)
         assert (next(versions).path / "weights").stat().st_nlink > 1
 
 
@@ -279,7 +280,7 @@ def test_an_update_without_link_shares_no_file_with_the_store(world: World, is_n
     def bring(**options) -> None:
         if follows:
             to, peer = world.directory / "job", world.job
-            run = following.follow("m", to, peer=peer, client=world.trackers, **options)
+            run = blocking.follow("m", to, peer=peer, client=world.trackers, **options)
             world.trackers.away = True  # this stand-in cannot be watched
             with closing(run):
                 next(run)

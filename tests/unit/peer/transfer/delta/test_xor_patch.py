@@ -7,10 +7,15 @@ import pytest
 import zstandard
 
 from peer.transfer.delta.parts import make_patch
-from peer.transfer.delta.xor_patch import apply_xor_patch, is_xor_patch, make_xor_patch
+from peer.transfer.delta.xor_patch import is_xor_patch, make_xor_patch, patch_in_place
 
 SIZE = 200_000
 OLD = random.Random(0).randbytes(SIZE)
+
+
+def apply_xor_patch(patch, reference):
+    data = memoryview(bytearray(reference))
+    return data if patch_in_place(patch, data) else None
 
 
 def changed(places) -> bytes:
