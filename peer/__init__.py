@@ -34,7 +34,10 @@ Read the core in this order, from the lowest layer up:
 * :mod:`.sharing` publishes a shared path again after edits.
 * :mod:`.fetching` resolves a name and chooses where its bytes come from.
 * :mod:`.reading` reads verified parts of files for ``peer.open`` and the gateways.
-* :mod:`.peer` has :class:`Peer` and its methods. :mod:`.assembly` builds and closes its parts.
+* :mod:`.peer` has :class:`Peer` and its methods, and :mod:`.fetching_peer` those that only fetch.
+  :mod:`.assembly` builds and closes its parts, :mod:`.opening` and :mod:`.subscribers` add two
+  more, and :mod:`.lifetime` replaces them after a fork. :mod:`.preloading` loads what a long run
+  needs.
 * :mod:`.api` has :func:`share`, :func:`fetch` and the other functions. :mod:`.following` keeps a
   destination at the newest version.
 * :mod:`.async_peer` has :class:`AsyncPeer`, for asyncio.

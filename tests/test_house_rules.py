@@ -254,8 +254,8 @@ def test_pure_modules_use_no_clock_socket_task_or_file() -> None:
 
 
 WALL_CLOCK = {
-    "peer/files/deliveries/delivered_versions.py": "the age of a file that a kill has left, also after a reboot",
-    "peer/files/partials/leftovers.py": "the age of a probe that a kill has left, also after a reboot",
+    "peer/files/deliveries/delivered_versions.py": "the age of a file that a kill has left",
+    "peer/files/partials/leftovers.py": "the age of a probe that a kill has left",
     "peer/files/deliveries/records.py": "the age of the record of a path, also after a reboot",
     "peer/files/source/writers.py": "the age of a file's stamps",
     "peer/following/last_version.py": "the age of a kept version, also after a reboot",
@@ -272,7 +272,7 @@ WALL_CLOCK = {
     "peer/fleet/store/disk.py": "stored files are dated by it",
     "peer/fleet/agent/heartbeat.py": "orders the starts of an agent",
     "peer/sharing/hashes.py": "it tells which files were too young when they were read",
-    "peer/sharing/watcher.py": "it notes when the first files were read",
+    "peer/sharing/whole_policy.py": "it notes when the first files were read",
     "peer/sharing/live/beginning.py": "it waits for files that were just written",
     "peer/sharing/live/reading.py": "it tells which files were too young when read",
     "peer/files/source/hash_cache.py": "stamps of files are compared with it",

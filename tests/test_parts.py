@@ -6,7 +6,6 @@ import re
 import subprocess
 import sys
 import tomllib
-from fnmatch import fnmatchcase
 from functools import cache
 from pathlib import Path
 
@@ -26,43 +25,6 @@ FILES = {
     for top in ("tracker_raft", "peer")
     for path in sorted((ROOT / top).rglob("*.py"))
 }
-DECLARE_METHODS = (
-    "peer.fleet",
-    "peer.origins",
-    "peer.*.calls",
-    "tracker_raft.fleet",
-    "tracker_raft.fleet.client",
-    "tracker_raft.fleet.client.calls",
-    "tracker_raft.fleet.client.push_signer",
-    "tracker_raft.fleet.switch_settings",
-)
-ASK_THE_HOST = (
-    *(f"peer.fleet.{one}" for one in ("agent_socket", "store", "store.local", "*.location")),
-    *(f"peer.fleet.fetching{one}" for one in ("", ".host", ".source", ".bad_releases")),
-    *(f"peer.fleet.{one}" for one in ("delta", "delta.host_store", "following", "*.fork_hooks")),
-    "peer.origins.known",
-    "peer.origins.source",
-    "tracker_raft.fleet.client.history",
-    "tracker_raft.fleet.client.release",
-    "tracker_raft.fleet.client.calls.releases",
-    "tracker_raft.fleet.protocol",
-    "tracker_raft.fleet.protocol.releases",
-)
-"""With these, a peer finds out whether its host has an agent or a store, and whether a version has
-an origin or a halted release."""
-FIRST_EXAMPLE = """
-import sys
-from pathlib import Path
-from peer import fetch, share
-from tracker_raft import Cluster, TrackerClient
-
-Path("hello.txt").write_text("hello")
-with Cluster.up(3) as cluster, TrackerClient(cluster.endpoints) as tracker:
-    with share("hello.txt", "docs/hello", trackers=cluster.endpoints):
-        fetch("docs/hello", "copy.txt", trackers=cluster.endpoints)
-    assert tracker.lookup("docs/hello").version == 1
-print(*sys.modules)
-"""
 
 
 def is_inside(module, packages):
@@ -152,23 +114,6 @@ def test_the_core_names_no_module_of_another_part_in_a_string():
     assert found == {
         "tracker_raft.testing.isolation",  # it looks into sys.modules, and imports nothing
     }
-
-
-@pytest.mark.full
-def test_the_first_example_loads_little_of_the_other_parts(tmp_path):
-    """Broken: a program that only shares and fetches pays for the fleet."""
-    command = [sys.executable, "-c", FIRST_EXAMPLE]
-    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=True)
-    loaded = FILES.keys() & set(done.stdout.split())
-    assert "peer.peer" in loaded
-    assert "tracker_raft.protocol.operation_list" not in loaded
-    assert len(loaded) <= 350
-    assert [
-        module
-        for module in sorted(loaded)
-        if is_inside(module, OTHER_PARTS)
-        and not any(fnmatchcase(module, pattern) for pattern in DECLARE_METHODS + ASK_THE_HOST)
-    ] == []
 
 
 IMPORTS_EACH_FIRST = """

@@ -26,6 +26,7 @@ from pathlib import Path
 import msgpack
 
 from peer.limits import PEER_PROTOCOL_VERSION
+from peer.transfer.protocol.messages import FEATURES
 from tracker_raft.config import PROTOCOL_VERSION, Address, is_loopback
 from tracker_raft.protocol import wire
 
@@ -50,7 +51,7 @@ LOOK_S = 0.01
 SENT_BYTES_MAX = 4 * 1024**3
 """Of one attacker; then it stops by itself."""
 
-HELLO = {"id": 0, "op": "hello", "protocol": PROTOCOL_VERSION, "features": []}
+HELLO = {"id": 0, "op": "hello", "protocol": PROTOCOL_VERSION}
 
 
 def frames(*messages: dict[str, object]) -> bytes:
@@ -182,7 +183,7 @@ async def strangers(attack: Attack, caller: Caller) -> None:
 async def slow_peers(attack: Attack, caller: Caller) -> None:
     peer = f"slow{next(attack.numbers)}"
     hello = {"id": 0, "op": "hello", "protocol": PEER_PROTOCOL_VERSION, "peer": peer,
-             "features": []}  # fmt: skip
+             "features": [*FEATURES]}  # fmt: skip
     asked = {"op": "request", "content": attack.content, "first": 0, "count": 4}
     await caller.send(frames(hello, *({"id": number, **asked} for number in range(1, 9))))
     while not attack.over and await caller.read(1):  # noqa: ASYNC110 a byte now and then

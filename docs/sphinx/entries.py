@@ -11,12 +11,11 @@ import typing
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from signatures import parameters_text, result_text, type_text, value_text, wrappers_of
+from groups import members_of
+from signatures import parameters_text, result_text, type_text, value_text
 from sources import Home, assigned, attribute_docs, field_docs, home_of, is_ours, without_fields
 from sphinx.ext.napoleon import Config, GoogleDocstring
 from sphinx.util import logging
-
-from tracker_raft.support.member_groups import members_of
 
 ONLY_RETURNED = {"AsyncFile", "Download", "Following", "VersionFile", "Watch"}
 ONLY_RETURNED |= {"ChaosCluster", "Cluster", "OpenOperation"}
@@ -101,7 +100,7 @@ class Entries:
         elif inspect.isfunction(function) and name not in getattr(cls, "__dataclass_fields__", ()):
             inherited = (own_text(getattr(one, name, None)) for one in owners)
             text = next(filter(None, inherited), "")
-            entry = self._method(cls, head, value, text)
+            entry = self._method(head, value, text)
         else:
             text = next(filter(None, texts), "")
             entry = directive("attribute", head, text, *self._type_and_value(cls, name, owners))
@@ -150,13 +149,11 @@ class Entries:
                 yield name
 
     def _signature(self, function: Any) -> str:
-        result = "" if "opening" in wrappers_of(function) else result_text(function, self._public)
+        result = result_text(function, self._public)
         return parameters_text(function, self._public) + (result and f" -> {result}")
 
-    def _method(self, cls: type, head: str, value: Any, text: str) -> str:
+    def _method(self, head: str, value: Any, text: str) -> str:
         function = getattr(value, "__func__", value)
-        if (blocking := self._blocking_twin(cls, function)) is not None:
-            text = _as_twin(text, blocking, function)
         return directive(
             "method",
             head + self._signature(function),
@@ -164,13 +161,6 @@ class Entries:
             ":async:" if inspect.iscoroutinefunction(function) else "",
             "" if function is value else f":{type(value).__name__}:",
         )
-
-    def _blocking_twin(self, cls: type, function: Any) -> str | None:
-        """Return the name of the blocking method that an asynchronous one is made from."""
-        members = members_of(cls)
-        if members is None or members.twin is None or not wrappers_of(function):
-            return None
-        return f"{self._name_of(members.twin)}.{function.__name__}"
 
     def _type_and_value(self, cls: Any, name: str, owners: list[type]) -> Iterator[str]:
         for owner in owners:
@@ -184,14 +174,3 @@ class Entries:
             value = getattr(getattr(cls, name), "value", value)
         if (text := value_text(value)) != "...":
             yield f":value: {text}"
-
-
-def _as_twin(text: str, blocking: str, function: Any) -> str:
-    """Return the summary of a blocking method, with a link in place of its details and example."""
-    use = "Await it."
-    if inspect.isasyncgenfunction(function) or "immediate" in wrappers_of(function):
-        use = "Use it in ``async for``."
-    elif "opening" in wrappers_of(function):
-        use = "Use it in ``async with``, or await it and later call ``aclose()``."
-    summary, short = text.partition("\n\n")[0], ".".join(blocking.split(".")[-2:])
-    return f"{summary}\n\n{use} :meth:`{short} <{blocking}>` describes the arguments and errors."

@@ -11,10 +11,9 @@ from itertools import chain
 from pathlib import Path
 
 from entries import Entries
+from groups import EVERYDAY, Members, members_of
 from navigation import heading
 from sources import Home, home_of
-
-from tracker_raft.support.member_groups import EVERYDAY, Members, members_of
 
 DOCS = Path(__file__).resolve().parent.parent
 PACKAGES = "peer", "tracker_raft", "tracker_raft.testing"

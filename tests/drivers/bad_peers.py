@@ -25,7 +25,7 @@ def requests(connection: socket.socket) -> Requests:
         for message in decoder.feed(data):
             number, operation = messages.parse(message)
             if isinstance(operation, Hello):
-                hello = {"protocol": 1, "peer": "bad", "features": []}
+                hello = {"protocol": 1, "peer": "bad", "features": [*messages.FEATURES]}
                 connection.sendall(messages.encode_ok(number, hello))
             elif isinstance(operation, Have):
                 connection.sendall(messages.encode_ok(number, {"complete": True}))

@@ -33,7 +33,7 @@ class TicketOffice:
         """The same trackers, for the owner of ``identity``."""
         client: Any = copy.copy(trackers)
         client.identity = identity
-        client.tickets = tickets = Tickets(identity.principal, self.clock)
+        client._tickets = tickets = Tickets(identity.principal, self.clock)
 
         def learn(*, is_new: bool) -> None:
             tickets.learn([self.signer.key], self._now_ms(), is_new=is_new)

@@ -3,16 +3,25 @@
 from __future__ import annotations
 
 import threading
+import time
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
+from types import SimpleNamespace
 from typing import Any
 
-from tracker_raft.errors import Conflict, NotFound, NoTracker
+from tracker_raft.client.core_client import CoreClient
+from tracker_raft.client.transport.call import Reply
+from tracker_raft.config import Address, ClientConfig
+from tracker_raft.errors import Conflict, NotFound, NoTracker, UnknownOperation
+from tracker_raft.fleet.protocol.releases import ReadReleases
 from tracker_raft.protocol.batches import NewFile
 from tracker_raft.protocol.fields import split_version
 from tracker_raft.protocol.name_patterns import NamePattern
-from tracker_raft.protocol.operation import Level
+from tracker_raft.protocol.operation import Level, Operation
 from tracker_raft.protocol.records import FileRecord, PeerRecord
+from tracker_raft.protocol.swarm import Join, JoinMany, Leave, Renew
+
+HERE = Address("127.0.0.1", 1)
 
 
 @dataclass(frozen=True)
@@ -27,10 +36,16 @@ class Swarm:
     total: int
 
 
-class FakeClient:
+class FakeClient(CoreClient):
     """Any thread. ``away`` makes every call fail as if no tracker answered."""
 
+    identity = None
+    configured = endpoints = (HERE,)
+
     def __init__(self) -> None:
+        self.config, self._clock = ClientConfig(), time.monotonic
+        self._requester = SimpleNamespace(rotation=SimpleNamespace(addresses=(), is_open=False))
+        self._requester.sibling = self._requester.ask = self.watch
         self._lock = threading.Lock()
         self.records: dict[str, list[FileRecord]] = {}
         self.swarms: dict[bytes, dict[str, PeerRecord]] = {}
@@ -46,6 +61,34 @@ class FakeClient:
         if self.away:
             raise NoTracker("no tracker answered")
 
+    def call(self, operation: Operation, **_: Any) -> Reply:
+        """Run the operations that a peer sends by itself. A test may replace their methods."""
+        match op := operation:
+            case Join():
+                body = {"lease_ms": self._joined_ms(op, op.content)}
+            case JoinMany():
+                if op.continues and op.peer not in self.leases:
+                    raise NotFound("no lease")
+                granted = [self._joined_ms(op, content) for content in op.contents]
+                body = {"lease_ms": granted[-1], "joined": len(granted)}
+            case Leave():
+                body = {"left": self.leave(op.peer, op.content)}
+            case Renew():
+                body = {"lease_ms": round(1000 * self.renew(op.peer))}
+            case ReadReleases():
+                body = {"references": [], "more": False}
+            case _:
+                self._here()
+                raise NotFound(f"nothing is known for {op.op}")
+        return Reply(body, 1, 0, HERE, 1)
+
+    def _joined_ms(self, op: Join | JoinMany, content: bytes) -> int:
+        terms = {"complete": op.complete, "zone": op.zone, "lease_s": op.lease_ms / 1000}
+        return round(1000 * self.join(op.peer, op.address, content, **terms))
+
+    def watch(self, *_: Any, **__: Any) -> Any:
+        raise UnknownOperation("only a real tracker holds a request open")
+
     def publish(
         self,
         name: str,
@@ -55,6 +98,7 @@ class FakeClient:
         manifest_bytes: int,
         piece_bytes: int,
         replace: bool = False,
+        **_: Any,
     ) -> Published:
         self._here()
         with self._lock:
@@ -67,7 +111,7 @@ class FakeClient:
             versions.append(record)
             return Published(record, True)
 
-    def publish_many(self, files: Sequence[NewFile]) -> tuple[Published, ...]:
+    def publish_many(self, files: Sequence[NewFile], **_: Any) -> tuple[Published, ...]:
         with self._lock:
             before = {name: list(versions) for name, versions in self.records.items()}
         try:
@@ -206,3 +250,6 @@ class FakeClient:
 
     def close(self) -> None:
         pass
+
+    def __repr__(self) -> str:
+        return "<FakeClient>"

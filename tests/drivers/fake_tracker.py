@@ -28,6 +28,7 @@ from tracker_raft.protocol.records import FileRecord, PeerRecord
 from tracker_raft.protocol.sessions import CloseSession, OpenSession
 from tracker_raft.protocol.swarm import Join, Leave, Peers, Renew
 from tracker_raft.support.net import blocking_tls, tcp
+from tracker_raft.versions import SOFTWARE
 
 FRAME_BYTES_MAX = 1024 * 1024
 TLS: ssl.SSLContext | None = None
@@ -367,7 +368,7 @@ class FakeTracker:
     def _handle(self, line: Line, request: wire.Message) -> None:
         if request["op"] == "hello":
             features = "members", "wide_tags", "founding"
-            assert request == {"id": 0, "op": "hello", "protocol": 1, "features": features}
+            assert request == {"id": 0, "op": "hello", "protocol": 1, "release": SOFTWARE, "features": features}
             if self.hello is not None:
                 self.hello(line, request)
                 return
@@ -376,7 +377,8 @@ class FakeTracker:
                     "id": 0,
                     "ok": {
                         "protocol": 1,
-                        "features": [],
+                        "release": SOFTWARE,
+"features": [],
                         "node": "n1",
                         "cluster": "p2p",
                         "trackers": self.told,

@@ -11,6 +11,7 @@ from store_driver import PIECE
 
 from peer import Peer
 from peer.fetching import live_versions
+from peer.fetching_peer import parts_of
 from peer.files import live_fetch
 from peer.files.source.changing_files import ChangingFiles
 from peer.files.source.exclusions import Exclusions
@@ -45,7 +46,10 @@ class Lab:
         self.leave()
         self._count += 1
         published(source := self.top / f"v{self._count}", entries)
-        version, service = scan(source, piece_bytes=piece_bytes), self.ann.fetcher.sources.service
+        version, service = (
+            scan(source, piece_bytes=piece_bytes),
+            parts_of(self.ann).fetcher.sources.service,
+        )
         manifest = version.manifest
         content = ChangingFiles(version, service.open_files, Exclusions(str(source), {}), no_doubt)
         for file in map(manifest.number_of, withheld):
@@ -64,7 +68,7 @@ class Lab:
     def follow(self, dest=None, name=NAME, **options):
         """Make one fetch of a follower."""
         request = FetchRequest(name, DownloadOptions(), dest or self.copy, follows=True, **options)
-        return self.bob.fetcher.fetch(request)
+        return parts_of(self.bob).fetcher.fetch(request)
 
     def update(self, dest=None, name=NAME, **options):
         return self.bob.fetch(name, dest or self.copy, update=True, **options)

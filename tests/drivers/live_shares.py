@@ -10,7 +10,8 @@ from types import SimpleNamespace
 from reports import all_reported
 
 import peer
-from peer.sharing import records, versions, watcher
+from peer.fetching_peer import parts_of
+from peer.sharing import change_finder, records, versions, watcher
 from peer.sharing.live import beginning, policy, reading
 from peer.tasks import directory_watch, path_events
 from tracker_raft.errors import Unavailable
@@ -36,14 +37,14 @@ class LiveShare:
         self.read_bytes = 0
         self._ends, self._look_s = ExitStack(), 0.0
         clock = SimpleNamespace(monotonic=lambda: self.now_s, sleep=self._sleep, time_ns=self._ns)
-        for module in (watcher, versions, policy, reading, directory_watch):
+        for module in (watcher, change_finder, versions, policy, reading, directory_watch):
             monkeypatch.setattr(module, "time", clock)
         monkeypatch.setattr(beginning, "time", clock)
         monkeypatch.setattr(beginning, "change_time_in", lambda _: self._ns())  # all are young
         monkeypatch.setattr(path_events, "GAP_S", 0.0)
         monkeypatch.setattr(records, "user_state", lambda: top.with_name("state"))
-        monkeypatch.setattr(policy.LivePolicy, "_run", lambda one: None)
-        monkeypatch.setattr(policy.LivePolicy, "start", self._noting(policy.LivePolicy.start))
+        monkeypatch.setattr(watcher.Watcher, "_run", lambda one: None)
+        monkeypatch.setattr(watcher.Watcher, "start", self._noting(watcher.Watcher.start))
         monkeypatch.setattr(reading, "fill", self._counting(reading.fill))
         for name in ("open", "scandir"):
             monkeypatch.setattr(os, name, self._refusing(getattr(os, name)))
@@ -108,9 +109,9 @@ class LiveShare:
         self.stop()
         self.peer = self._ends.enter_context(peer.Peer())
         self.shared = self.peer.share(path or self.top, NAME, live=True, **options)
-        self._ends.callback(self.watcher._events.close)
-        self._ends.callback(self.watcher._reader.close)
-        self._ends.callback(self.watcher._recorder.close)
+        self._ends.callback(self.watcher._share.events.close)
+        self._ends.callback(self.watcher._policy._reader.close)
+        self._ends.callback(self.watcher._share.recorder.close)
         self._look_s = 0.0
         self._note_version()
         return self
@@ -128,7 +129,7 @@ class LiveShare:
                 if not (one._woken.is_set() or self.now_s >= self._look_s):
                     break
                 one._woken.clear()
-                self._look_s = one._guarded(one._look) + self.now_s
+                self._look_s = one._guarded(one._policy.look) + self.now_s
                 self._note_version()
             else:
                 raise AssertionError("the share never rests")
@@ -146,7 +147,7 @@ class LiveShare:
 
     @property
     def served(self):
-        return self.peer._service.contents[self.shared.record.content]
+        return parts_of(self.peer).service.contents[self.shared.record.content]
 
     @property
     def manifest(self):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import threading
 import time
 from collections.abc import Callable
@@ -20,7 +21,7 @@ from tracker_raft.fleet.protocol.placements import AwaitAssignments
 from tracker_raft.protocol.entries import pack_entry, pack_operation
 from tracker_raft.protocol.operation import Level, Operation
 from tracker_raft.protocol.operation_list import WRITES
-from tracker_raft.protocol.swarm import Renew
+from tracker_raft.protocol.swarm import Invite, Renew
 from tracker_raft.support.system.cancel import interrupting
 from tracker_raft.versions import NEWEST
 
@@ -32,14 +33,16 @@ TICK_S = 0.25
 class MachineClient(TrackerClient):
     """Any thread. Logical time is that of the clock, so leases end as they do in a cluster."""
 
-    identity = tickets = None
+    identity = None
     configured = endpoints = (HERE,)
 
     def __init__(self, limits: MachineLimits | None = None, *, version: int = NEWEST) -> None:
         self.config = ClientConfig()
-        self._signed = self._push_signer = self._renewal = None
+        self._renewal = None
         self._requester = SimpleNamespace(wait=self._poll, pause=time.sleep, note_fleet=int)
-        self._requester.rotation = SimpleNamespace(is_open=False)
+        self._requester.rotation = SimpleNamespace(is_open=False, addresses=(HERE,))
+        self._requester.ask, self._requester.sibling = self._ask, self._sibling
+        self._requester.silence_s, self._requester.unanswered_s = 1.0, math.inf
         self._lock = threading.Condition()
         self._away = False
         self._clock: Callable[[], float] = time.monotonic
@@ -139,15 +142,13 @@ class MachineClient(TrackerClient):
         ok: dict[str, Any] = reply["ok"]
         return ok
 
-    def lookup_at(self, tracker: object, name: str, *, deadline_s: float | None = None) -> Any:
-        return TrackerClient.lookup(self, name, deadline_s=deadline_s)
+    def _ask(self, tracker: Address, operation: Operation, *_: object, **__: object) -> Reply:
+        if isinstance(operation, Invite):  # all peers are on this machine
+            return Reply({"asked": []}, self._driver.index, 0, HERE, 1)
+        return self.call(operation)
 
-    def invitations(self, peer: str) -> Any:
-        raise UnknownOperation("all peers are on this machine")
-
-    def invite(self, *_: object, **__: object) -> tuple[str, ...]:
-        """All peers are on this machine."""
-        return ()
+    def _sibling(self) -> Any:
+        raise UnknownOperation("only a real tracker holds a request open")
 
     def close(self) -> None:
         """Nothing is open."""

@@ -18,7 +18,7 @@ from pathlib import Path
 from waiting import LIMIT_S
 
 from peer import Peer
-from peer.peer import fetcher_of
+from peer.fetching_peer import parts_of
 
 LIMITS = {
     "peer.reading.file": {"GRACE_S": LIMIT_S},
@@ -58,7 +58,7 @@ def be_patient(change: Callable[[object, str, float], None]) -> None:
 @contextmanager
 def impatient(peer: Peer) -> Iterator[None]:
     """The fetches that ``peer`` begins meanwhile give up soon. For what nobody has."""
-    fetcher = fetcher_of(peer)  # an agent's fetches do not pass through Peer.fetch
+    fetcher = parts_of(peer).fetcher  # an agent's fetches do not pass through Peer.fetch
     fetch = fetcher.fetch
     vars(fetcher)["fetch"] = lambda request: fetch(
         replace(request, stall_timeout_s=request.stall_timeout_s or 0.1)

@@ -36,6 +36,7 @@ from peer.transfer.protocol import connection as peer_connection
 from peer.transfer.upload.announcements import Announcements
 from peer.transfer.upload.connection import UploadConnection
 from peer.transfer.upload.seeder import Seeder
+from tracker_raft.client.swarm_client import SwarmClient
 from tracker_raft.config import Address
 from tracker_raft.protocol.records import PeerRecord
 
@@ -267,7 +268,7 @@ class World:
     def announce(
         self, peer: str, address: Address, content: bytes, *, complete: bool = True
     ) -> None:
-        self.trackers.join(peer, str(address), content, complete=complete)
+        SwarmClient(self.trackers).join(peer, str(address), content, complete=complete)
 
     def listen(self, peer: str, content: bytes, serve: Callable[[socket.socket], None]) -> None:
         """A peer made by the test: ``serve`` runs in a thread for each connection."""

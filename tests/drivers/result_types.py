@@ -9,8 +9,6 @@ import textwrap
 from functools import cache
 from importlib import import_module
 
-from tracker_raft.support.member_groups import members_of
-
 PACKAGES = "peer", "tracker_raft", "tracker_raft.testing", "tracker_raft.testing.linearizability"
 OF_THE_LIBRARY = {"Download": {"run", "cancel", "prefer", "snapshot", "ended", "error"}}
 """The members that a program can use, of each class that mainly serves the library."""
@@ -24,9 +22,8 @@ def is_ours(thing):
 
 
 def is_public(cls, name):
-    internal = members.internal if (members := members_of(cls)) else ()
     is_shown = name in OF_THE_LIBRARY.get(cls.__name__, {name})
-    return is_shown and not name.startswith("_") and name not in {*internal, *INTERNAL}
+    return is_shown and not name.startswith("_") and name not in INTERNAL
 
 
 @cache

@@ -35,7 +35,7 @@ from tracker_raft.support.boundary import Boundary
 from tracker_raft.versions import NEWEST
 
 WAIT_S = LIMIT_S
-HELLO = {"id": 0, "op": "hello", "protocol": 1, "features": []}
+HELLO = {"id": 0, "op": "hello", "protocol": 1}
 
 
 @dataclass

@@ -306,7 +306,7 @@ def between_trackers(data: bytes) -> None:
 
 def _peer_messages() -> list[bytes]:
     return packed(
-        {"op": "hello", "id": 0, "protocol": 1, "peer": "a", "features": []},
+        {"op": "hello", "id": 0, "protocol": 1, "peer": "a", "features": [*messages.FEATURES]},
         {"op": "invited", "id": 1, "token": bytes(16)},
         {"op": "ticket", "id": 0, "content": CONTENT, "ticket": bytes(104)},
         {"op": "request", "id": 7, "content": CONTENT, "first": 40, "count": 4},

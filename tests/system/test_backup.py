@@ -17,6 +17,7 @@ from waiting import LIMIT_S, wait_until
 from tracker_raft import Cluster, Compacted, NotFound, TrackerClient, Unavailable
 from tracker_raft.admin.backup.restore import read_backup, restore_cluster
 from tracker_raft.admin.backup.take import take_backup
+from tracker_raft.client.swarm_client import SwarmClient
 from tracker_raft.errors import LocalError
 from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.protocol.files import List, Publish
@@ -139,7 +140,7 @@ def test_the_story_of_a_restore(p2p: Command, tmp_path: Path) -> None:
             name = f"m/{number}"
             client.call(Publish(name, content(name), 1, 100, 524288, "me", "us"))
         publish(client, "m/0", label="second", replace=True)
-        client.join("p1", "127.0.0.1:9", content("m/1"), complete=True)
+        SwarmClient(client).join("p1", "127.0.0.1:9", content("m/1"), complete=True)
         done = p2p("backup", path, "--data-dir", old, "--json")
         assert done.returncode == 0, done.stderr
         assert json.loads(done.stdout)["cluster"] == cluster.layout.cluster

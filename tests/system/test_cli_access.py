@@ -23,6 +23,7 @@ from waiting import wait_until
 from tracker_raft import Busy, LimitReached, NotFound, P2PError, TrackerClient, Unavailable
 from tracker_raft.admin.doctor.cluster import cluster_facts
 from tracker_raft.admin.doctor.cluster_checks import AUTHORITY_LEFT_S
+from tracker_raft.fleet.client.agent_client import AgentClient
 from tracker_raft.identity import authority, credentials
 from tracker_raft.protocol.plain_words import reworded
 from tracker_raft.settings import Settings, joined_identity
@@ -139,7 +140,9 @@ def test_a_host_is_revoked_by_its_host_name(
         monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path / host))
         assert "joined as gpu," in p2p("join", line).stdout
         with TrackerClient() as client:
-            client.report_agent(f"{host}.{client.identity.principal.key[:16]}", host=host)
+            AgentClient(client).report_agent(
+                f"{host}.{client.identity.principal.key[:16]}", host=host
+            )
             assert {one.key for one in client.agents()} == {""}  # only operators see keys
     assert "the key of host gpu1" in p2p("revoke", "gpu1", *founded).stdout
     assert "already revoked" in p2p("revoke", "gpu1", *founded).stderr

@@ -19,6 +19,7 @@ from peer_world import Gate
 from waiting import wait_until
 
 from peer import Peer
+from peer.fetching_peer import parts_of
 from peer.files.destination import part_path
 from tracker_raft.cluster.local import Cluster
 
@@ -66,7 +67,7 @@ def test_a_stopped_get_is_seen_and_gone_on_with(trackers: str, tmp_path: Path) -
     source, copy = tmp_path / "source", tmp_path / "copy"
     source.write_bytes(random.Random(1).randbytes(16 * MIB))
     with Peer([trackers]) as giver:
-        gate = Gate(runs=1).hold(giver.sources.service.start().seeder)
+        gate = Gate(runs=1).hold(parts_of(giver).fetcher.sources.service.start().seeder)
         giver.share(source, "n")
         with running(trackers, "get", "n", "-o", copy, "--json", "--down", "1M") as get:
             moment = line(get)

@@ -11,6 +11,7 @@ from restored_service import NAME, STABLE, RestoredService, text_at
 from waiting import LIMIT_S, wait_until
 
 from peer import Occupied
+from peer.fetching_peer import parts_of
 from tracker_raft import NotTrusted, restore
 
 pytestmark = pytest.mark.full
@@ -144,14 +145,14 @@ def test_a_tag_that_moves_back_and_a_removal_reach_copies_as_usual(service):
 def test_a_tag_that_moves_after_the_look_up_leads_to_no_step_back(service, monkeypatch, follows):
     lose_second_version(service, STABLE, copy := service.top / "copy")
     me, due = service.peer(), [lambda: service.publish("next")]
-    seen_later = me.fetcher.resolver.seen_later
+    seen_later = parts_of(me).fetcher.resolver.seen_later
 
     def after_the_move(*arguments):
         while due:
             due.pop()()
         return seen_later(*arguments)
 
-    monkeypatch.setattr(me.fetcher.resolver, "seen_later", after_the_move)
+    monkeypatch.setattr(parts_of(me).fetcher.resolver, "seen_later", after_the_move)
     if follows:
         with me.follow(STABLE, copy) as following:
             assert text_at(next(following).path) == "next"

@@ -7,6 +7,7 @@ from click.testing import CliRunner
 
 from peer.cli.group import main
 from tracker_raft import BadRequest, Cluster, TrackerClient
+from tracker_raft.client.swarm_client import SwarmClient
 
 pytestmark = pytest.mark.full
 
@@ -60,17 +61,17 @@ def test_an_empty_selector_ends_no_placement_with_labels(client, run):
 
 def test_other_empty_values_change_nothing(client):
     peer = f"p{client.identity.principal.peer_suffix}"
-    client.join(peer, "127.0.0.1:1", bytes(32))
+    SwarmClient(client).join(peer, "127.0.0.1:1", bytes(32))
     for call in (
-        lambda: client.leave(peer, ""),
-        lambda: client.leave(peer, None),
+        lambda: SwarmClient(client).leave(peer, ""),
+        lambda: SwarmClient(client).leave(peer, None),
         lambda: client.set_quota("", names=1),
         lambda: Cluster.up(1, data_dir=""),
         lambda: Cluster.attach(""),
     ):
         with pytest.raises(BadRequest):
             call()
-    assert client.leave(peer) == 1
+    assert SwarmClient(client).leave(peer) == 1
 
 
 def test_a_mistyped_name_gets_those_that_the_caller_may_see(client, run, own_machine):

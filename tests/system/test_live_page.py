@@ -18,8 +18,10 @@ from https_tracker import NAME, own_certificate, secure_tracker, spki_of
 from waiting import wait_until
 
 from peer import share
+from tracker_raft.client.swarm_client import SwarmClient
 from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.cluster.local import Cluster
+from tracker_raft.fleet.client.agent_client import AgentClient
 from tracker_raft.fleet.protocol.agents import AgentReport, FetchState
 from tracker_raft.fleet.protocol.turns import TurnStep
 from tracker_raft.origins.protocol.mirror_use import ReportMirror
@@ -206,15 +208,17 @@ def test_a_rollout_on_the_page(browser: webdriver.Chrome, tmp_path: Path) -> Non
         client.place("m", on="gpu=h200")
         for host in ("has", "lacks"):
             reports = [failed] if host == "lacks" else []
-            client.report_agent(host, host=host, labels={"gpu": "h200"}, reports=reports)
-        client.join("has", "127.0.0.1:7000", content, complete=True)
+            AgentClient(client).report_agent(
+                host, host=host, labels={"gpu": "h200"}, reports=reports
+            )
+        SwarmClient(client).join("has", "127.0.0.1:7000", content, complete=True)
         page.wait_for("the rollout", ".placements .who", "1 of 2 hosts ready, 1 failed".__eq__)
         page.run("for (const one of document.querySelectorAll('.hosts details')) one.open = true")
         first, second = page.text(".placements .peers").split("\n")
         assert (first, second) == (f"✕ lacks cannot fetch it: {why}", "● has is ready (runs v1)")
         assert page.text(".agents tbody tr").startswith("lacks\tgpu=h200")
-        client.report_agent("lacks", host="lacks", labels={"gpu": "h200"})
-        client.join("lacks", "127.0.0.1:7001", content, complete=True)
+        AgentClient(client).report_agent("lacks", host="lacks", labels={"gpu": "h200"})
+        SwarmClient(client).join("lacks", "127.0.0.1:7001", content, complete=True)
         page.wait_for("its end", ".placements .who", "2 of 2 hosts ready".__eq__)
         assert page.text("h1") == "All 2 hosts are up to date"
 
@@ -231,10 +235,10 @@ def test_a_halted_rollout_is_the_headline(browser: webdriver.Chrome, tmp_path: P
         client.publish("m", content=content, size=9, manifest_bytes=1, piece_bytes=1 << 19)
         client.place("m", at_once=1)
         for host in ("a", "b"):
-            client.report_agent(host, host=host, run=1, lease_s=600)
-            client.report_turn(host, 1, "m", 1, content, TurnStep.ASK)
+            AgentClient(client).report_agent(host, host=host, run=1, lease_s=600)
+            AgentClient(client).report_turn(host, 1, "m", 1, content, TurnStep.ASK)
         page.wait_for("the switch", "#summary", lambda text: "a has been switching for" in text)
-        client.report_turn("a", 1, "m", 1, content, TurnStep.FAILED, why)
+        AgentClient(client).report_turn("a", 1, "m", 1, content, TurnStep.FAILED, why)
         page.wait_for("the halt", "h1", "Rollout of m v1 is halted".__eq__)
         assert page.text(".warnings .problem") == f"a failed to switch to m v1: {why}"
         assert page.text(".placements .peers .failed") == f"✕ a failed to switch: {why} (down)"

@@ -7,6 +7,7 @@ import pytest
 
 import tracker_raft
 from tracker_raft import Cluster, NotFound, Page, PeerPage, PeerRecord, TrackerClient
+from tracker_raft.client.swarm_client import SwarmClient
 from tracker_raft.testing import placeholder
 
 
@@ -22,8 +23,8 @@ def test_peers_takes_every_reference_and_a_listing_iterates_over_its_page():
         client.publish("m/a", replace=True, **new)
         client.publish("m/b", **new)
         client.tag("m/a", "stable", 1)
-        client.join("old", "127.0.0.1:1", content, lease_s=600)
-        client.join("new", "127.0.0.1:2", new["content"], lease_s=600)
+        SwarmClient(client).join("old", "127.0.0.1:1", content, lease_s=600)
+        SwarmClient(client).join("new", "127.0.0.1:2", new["content"], lease_s=600)
 
         assert [one.peer for one in client.peers("m/a")] == ["new"]
         for reference in ("m/a@stable", "m/a@v1", content, str(content)):

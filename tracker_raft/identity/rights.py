@@ -20,7 +20,7 @@ LEAST_ROLE: Final = MappingProxyType({op: cls.declared.role for op, cls in BY_NA
 ANONYMOUS: Final = frozenset(op for op, cls in BY_NAME.items() if cls.declared.anonymous)
 """The operations that a connection without a certificate may run, which are those that it needs to
 get one."""
-AS_PEER: Final = frozenset(op for op, cls in BY_NAME.items() if "peer" in cls.__dataclass_fields__)
+AS_PEER: Final = frozenset(op for op, cls in BY_NAME.items() if "peer" in cls.__struct_fields__)
 """The operations that act for a peer. The peer must belong to the client that sends them."""
 _RANK: Final = {role: rank for rank, role in enumerate(AccessRole)}
 

@@ -190,6 +190,7 @@ def split_reference(text: object) -> tuple[str, int | str | None]:
     """Split a reference into its name and its tag, its version number or None: ``a@stable`` gives
     ("a", "stable"). Raises :class:`BadRequest`."""
     if type(text) is str and "@" in text and not _VERSIONED.fullmatch(text):
+        check_no_join_token(text)
         name, _, tag = text.partition("@")
         return check_name(name), check_tag(tag)
     return split_version(text)

@@ -1,5 +1,7 @@
 """The core of an agent on a virtual clock, with the real state machine and a faulty disk."""
 
+import copy
+
 from machine_client import MachineClient
 from store_driver import fill, store_for
 from virtual_runner import VirtualRunner
@@ -18,8 +20,8 @@ from tracker_raft.versions import NEWEST
 
 
 class Trackers(MachineClient):
-    def assignments(self, peer, seen=None, wait_s=0.0):
-        return super().assignments(peer, None, 0.001)
+    def _poll(self, operation, *_, **__):
+        return super()._poll(copy.replace(operation, wait_ms=1))
 
 
 class Host:

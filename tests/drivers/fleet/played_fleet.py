@@ -13,6 +13,7 @@ from peer.cli import group, names
 from tracker_raft import TrackerClient, errors
 from tracker_raft.cli import tags
 from tracker_raft.fleet.cli import placements, rollout
+from tracker_raft.fleet.client.agent_client import AgentClient
 from tracker_raft.fleet.protocol.copies import ready_mark
 from tracker_raft.fleet.protocol.turns import TurnStep
 from tracker_raft.fleet.server.read_extras import EXTENDED, with_extras
@@ -31,7 +32,7 @@ class Fleet(TrackerClient):
         self.driver, self.version, self.before_write = Driver(), version, None
         self.driver.raw(0, 0, 0, {"op": "raise_version", "version": version})
         for peer in "ab":
-            self.report_agent(peer, host=peer, run=1)
+            AgentClient(self).report_agent(peer, host=peer, run=1)
 
     def call(self, operation, *, level=None, deadline_s=None):
         if isinstance(operation, Status):

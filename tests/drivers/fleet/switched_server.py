@@ -4,6 +4,7 @@ import pytest
 
 from fleet.core_host import Host
 from fleet.faulty_disk import PowerCut
+from tracker_raft.fleet.client.agent_client import AgentClient
 from tracker_raft.fleet.protocol.turns import ReportTurn, SwitchState
 from tracker_raft.versions import NEWEST
 
@@ -54,8 +55,10 @@ class Server(Host):
         return content
 
     def other_host(self, step, version, content):
-        self.trackers.report_agent("q", host="q", labels={}, store_bytes=0, lease_s=600, run=1)
-        return self.trackers.report_turn("q", 1, "m", version, content, step)
+        AgentClient(self.trackers).report_agent(
+            "q", host="q", labels={}, store_bytes=0, lease_s=600, run=1
+        )
+        return AgentClient(self.trackers).report_turn("q", 1, "m", version, content, step)
 
     def turns_sent(self):
         return [one.step for one in self.trackers.operations if isinstance(one, ReportTurn)]

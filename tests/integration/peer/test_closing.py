@@ -17,6 +17,7 @@ from waiting import LIMIT_S, wait_until
 import peer
 from peer import AsyncPeer, Cancelled, Peer
 from peer.fetching import running_calls
+from peer.fetching_peer import parts_of
 from peer.files.source import scan
 from peer.transfer.download.arriving import ArrivingFile
 from tracker_raft.errors import LocalError
@@ -89,7 +90,9 @@ def test_an_open_file_fetches_only_what_is_read_and_skips_nothing(world, tmp_pat
     rests = calls_of(monkeypatch, ArrivingFile, "take_back")
     with bob.open("film", on_close=lambda: closes.append(1)) as file, bob.open("film") as idle:
         job = world.pool.submit(file.read)
-        wait_until(lambda: bob.fetcher.work._calls and world.gate.waiting, "the read waits")
+        wait_until(
+            lambda: parts_of(bob).fetcher.work._calls and world.gate.waiting, "the read waits"
+        )
         bob.close()
         assert "this peer is closed" in str(job.exception(LIMIT_S))
         assert rests and not closes
@@ -107,7 +110,7 @@ def test_a_stored_file_outlasts_the_peer_that_open_has_made(world, monkeypatch):
     bob.path("film")
     monkeypatch.setattr("peer.api.Peer", lambda: bob)
     with peer.open("film") as file:
-        assert bob.fetcher.work.closing.is_set() and file.read() == DATA
+        assert parts_of(bob).fetcher.work.closing.is_set() and file.read() == DATA
 
 
 @pytest.mark.full

@@ -24,6 +24,7 @@ from peer.fleet.agent.switching import Name
 from peer.transfer.protocol.messages import Invited, ShowTicket
 from tracker_raft import Address, BadRequest, Cluster, Reply, TrackerClient, testing
 from tracker_raft.client.invitations import Invitation
+from tracker_raft.client.swarm_client import SwarmClient
 from tracker_raft.fleet.switch_settings import NameCommand
 from tracker_raft.identity.authority import Authority
 from tracker_raft.identity.join_token import JoinToken
@@ -144,7 +145,7 @@ def test_the_first_lines_tell_invite_from_join_line():
 def test_a_client_that_invites_a_role_is_sent_to_join_line(given, named, error):
     hint = r"call client\.join_line\(role\)$"
     with TrackerClient([str(HERE)], identity="none") as client, pytest.raises(error, match=hint):
-        client.invite(*given, **named)
+        SwarmClient(client).invite(*given, **named)
 
 
 def test_the_types_of_agents_are_exported_but_not_listed():

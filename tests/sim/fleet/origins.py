@@ -27,6 +27,7 @@ from peer.transfer.download.errors import Cancelled
 from tests.sim.fleet.turns import wait_until
 from tests.sim.fleet.versions import PIECE, SIZE
 from tracker_raft.errors import NotFound, P2PError, Refused
+from tracker_raft.origins.reading_client import OriginClient
 from tracker_raft.protocol.fields import ContentId
 
 AWAY = "the origin does not answer"
@@ -95,7 +96,7 @@ class OriginReader:
 
     def read_origin(self, name, place, *, cancel, on_start, on_manifest):
         try:
-            while not self.trackers.origin(name).origin.draft:
+            while not OriginClient(self.trackers).origin(name).origin.draft:
                 self._describe(name, cancel)
         except NotFound:
             return None
@@ -111,9 +112,9 @@ class OriginReader:
     def _describe(self, name, cancel):
         self._pause(cancel)
         peer = self._host.peer
-        if (claim := self.trackers.claim_part(name, peer)) is not None:
+        if (claim := OriginClient(self.trackers).claim_part(name, peer)) is not None:
             draft = _draft_of(self._fleet.at_origins[name])
-            self.trackers.describe_origin(
+            OriginClient(self.trackers).describe_origin(
                 name,
                 peer,
                 claim.fence,

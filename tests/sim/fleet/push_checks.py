@@ -8,6 +8,7 @@ import msgpack
 
 from tests.sim.fleet.promises import Promise, require
 from tracker_raft.errors import NotFound, OutcomeUnknown
+from tracker_raft.fleet.client.agent_client import AgentClient
 from tracker_raft.fleet.protocol.placements import AwaitAssignments
 from tracker_raft.fleet.protocol.staging import EndStage, Stage
 
@@ -110,7 +111,7 @@ class PushChecks:
             if one.version not in self.seen.versions:
                 yield f"v{one.version} lacks copies"
         for peer, host in fleet.hosts.items():
-            if given_up & fleet.operator.held_copies(peer).needed:
+            if given_up & AgentClient(fleet.operator).held_copies(peer).needed:
                 yield f"{peer} may not evict it"
             assigned = msgpack.packb(fleet.trackers.run(AwaitAssignments(peer)))
             if any(content in assigned for content in given_up):

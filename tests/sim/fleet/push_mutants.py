@@ -13,6 +13,7 @@ from tests.sim.fleet.mutants import Mutant, returns
 from tests.sim.fleet.promises import Promise
 from tests.sim.fleet.pushes import PushFleet
 from tracker_raft.errors import OutcomeUnknown
+from tracker_raft.fleet.client.staging_client import StagingClient
 from tracker_raft.fleet.machine import pushes
 from tracker_raft.fleet.machine.copies.hosts_for import HostsFor
 from tracker_raft.fleet.machine.copies.table import CopyTable
@@ -51,7 +52,7 @@ def lease_goes_on(real, table, attempt, now_ms):
 
 
 def never_stages_again(real, transaction, now_s):
-    transaction._client.renew_stage(transaction._staged)
+    StagingClient(transaction._client).renew_stage(transaction._staged)
     return real(transaction, now_s)
 
 

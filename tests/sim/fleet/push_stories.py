@@ -15,7 +15,9 @@ from tests.sim.fleet.push_checks import BARE, NAME
 from tests.sim.fleet.pushes import FAULTS, LEASE_S
 from tests.sim.fleet.stories import join
 from tests.sim.fleet.transfers import STALL_S
+from tracker_raft.client.swarm_client import SwarmClient
 from tracker_raft.errors import NotFound
+from tracker_raft.fleet.client.agent_client import AgentClient
 
 STORIES = {}
 GOOD, OLD, FIX, LATER = range(4)
@@ -193,7 +195,7 @@ def a_push_that_chose_again_and_failed_leaves_no_lease(fleet):
     full.disk.fail(errno.ENOSPC)
     del push.offers
     assert push.finish().error
-    for one in fleet.operator.assignments(full.peer, None, 0).kept:
+    for one in AgentClient(fleet.operator).assignments(full.peer, None, 0).kept:
         require(one.record.content != push.content, Promise.ENDS_CLEAN, "it is still assigned")
 
 
@@ -217,7 +219,7 @@ def a_copy_is_lost_before_the_commit(fleet):
     fleet.run(10, lambda: push.is_waiting)
     fleet.operator.drain(host.peer)
     fleet.lose(host)
-    fleet.operator.leave(host.peer)
+    SwarmClient(fleet.operator).leave(host.peer)
     push.is_paused = lambda operation: False
     join(fleet, "y1")
     _is_released(_succeeds(push.finish()))

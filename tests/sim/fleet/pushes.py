@@ -12,7 +12,7 @@ from unittest.mock import patch
 
 from fleet.faulty_disk import PowerCut
 
-from peer.fleet.pushing import run
+from peer.fleet.pushing import clock, run
 from peer.fleet.pushing.request import PushRequest
 from tests.sim.fleet.promises import Promise, require
 from tests.sim.fleet.push_checks import NAME, PushChecks
@@ -20,6 +20,7 @@ from tests.sim.fleet.trackers import FAILURES, Client
 from tests.sim.fleet.turns import Turns, wait_until
 from tests.sim.fleet.versions import PIECE, version
 from tests.sim.fleet.world import Fleet
+from tracker_raft.client.swarm_client import SwarmClient
 from tracker_raft.errors import NoTracker, OutcomeUnknown, P2PError
 from tracker_raft.fleet.protocol.agents import STAGE_LEASE_MS
 from tracker_raft.fleet.protocol.staging import CheckPush, CommitStage
@@ -49,9 +50,9 @@ class PushFleet(Fleet):
 
     def __enter__(self):
         self._patches.enter_context(
-            patch.object(run, "time", SimpleNamespace(monotonic=self.now_s))
+            patch.object(clock, "time", SimpleNamespace(monotonic=self.now_s))
         )
-        self._patches.enter_context(patch.object(run, "OUTAGE_S", PATIENCE_S))
+        self._patches.enter_context(patch.object(clock, "OUTAGE_S", PATIENCE_S))
         self.directory.mkdir(parents=True)
         (self.directory / "source").write_text("It is listed, and stands for the version.")
         return super().__enter__()
@@ -90,7 +91,7 @@ class PushFleet(Fleet):
 class _Connection(Client):
     def __init__(self, push):
         super().__init__(push.fleet.trackers)
-        self._clock, self._push_signer = push.fleet.now_s, None
+        self._clock = push.fleet.now_s
         self._cut_until_s = 0.0
         self._push = push
 
@@ -130,14 +131,16 @@ class _Push(run.Push):
     def __init__(self, push, request):
         peer = SimpleNamespace(client=push.client, bytes_served=0)
         super().__init__(peer, request, NO_AGENT)
-        self._cancel = SimpleNamespace(wait=push.let_pass, is_set=lambda: False)
+        self._clock._cancel = SimpleNamespace(wait=push.let_pass, is_set=lambda: False)
         self._push = push
 
     def _serve(self, *_):
         push, manifest = self._push, self._push.version.manifest
         push.pause_at("hash")
         source = push.peer_id, "127.0.0.1:1", push.content
-        self._patiently(lambda: push.client.join(*source, complete=True, lease_s=3600))
+        self._clock.patiently(
+            lambda: SwarmClient(push.client).join(*source, complete=True, lease_s=3600)
+        )
         numbers = manifest.size, len(manifest.encode()), PIECE
         return NewFile(NAME, push.content, *numbers), lambda: ""
 

@@ -139,12 +139,12 @@ class Trackers:
 class Client(TrackerClient):
     """The real calls, without a socket. A long poll returns at once."""
 
-    identity = tickets = None
+    identity = None
     configured = endpoints = (HERE,)
 
     def __init__(self, trackers):
         self.config, self._requester = ClientConfig(), self
-        self._signed = self._renewal = None
+        self._renewal, self._clock = None, trackers._now_s
         self._trackers = trackers
         self.is_cut = self.is_off = False
         self.calls, self.failures = [], 0

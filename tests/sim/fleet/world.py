@@ -13,6 +13,7 @@ from tests.sim.fleet.origins import waiting_on
 from tests.sim.fleet.promises import Promise, require
 from tests.sim.fleet.trackers import Client, Trackers
 from tests.sim.fleet.versions import PIECE, version
+from tracker_raft.client.swarm_client import SwarmClient
 from tracker_raft.errors import NotFound
 from tracker_raft.origins.protocol.placed_repos import BOUND_TO, SCHEME, repo_name
 
@@ -166,7 +167,9 @@ class Fleet:
         self.versions[versioned] = new
         if served:
             self.published.add(new.content)
-            self.operator.join(PUBLISHER, "127.0.0.1:1", new.content, complete=True, lease_s=3600)
+            SwarmClient(self.operator).join(
+                PUBLISHER, "127.0.0.1:1", new.content, complete=True, lease_s=3600
+            )
         if copies:
             self.wanted[versioned] = self.operator.keep(versioned, copies).wanted
         return versioned
@@ -201,7 +204,7 @@ class Fleet:
         """The publisher stops serving it."""
         if (content := self.versions[versioned].content) in self.published:
             self.published.remove(content)
-            self.operator.leave(PUBLISHER, content)
+            SwarmClient(self.operator).leave(PUBLISHER, content)
 
     def resolve(self, reference):
         return self.operator.lookup(reference).versioned

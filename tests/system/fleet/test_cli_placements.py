@@ -13,7 +13,9 @@ from click.testing import CliRunner, Result
 from peer.cli import group
 from peer.fleet.agent.signers import with_signers
 from tracker_raft import NotFound, TrackerClient
+from tracker_raft.client.swarm_client import SwarmClient
 from tracker_raft.cluster.local import Cluster
+from tracker_raft.fleet.client.agent_client import AgentClient
 from tracker_raft.fleet.protocol.agents import AgentReport
 
 pytestmark = pytest.mark.usefixtures("own_machine")
@@ -72,11 +74,13 @@ def test_a_release_reaches_the_hosts_and_a_deployment_waits_for_it(own_machine: 
         assert not json.loads(hopeless.stdout)["complete"]
 
         with pytest.raises(NotFound, match="report it again"):
-            client.assignments(peer)
+            AgentClient(client).assignments(peer)
         labels = {"zone": "a", "gpu": "h200"}
-        assert client.report_agent(peer, host="worker-1", labels=labels) == 60.0
-        assert client.report_agent(peer, host="worker-1", labels=labels) == 60.0  # a heartbeat
-        first = client.assignments(peer)
+        assert AgentClient(client).report_agent(peer, host="worker-1", labels=labels) == 60.0
+        assert (
+            AgentClient(client).report_agent(peer, host="worker-1", labels=labels) == 60.0
+        )  # a heartbeat
+        first = AgentClient(client).assignments(peer)
         assert [(one.name, one.record) for one in first.assignments] == [
             ("m@stable", replace(client.lookup("m@stable"), tags=()))
         ]
@@ -85,7 +89,7 @@ def test_a_release_reaches_the_hosts_and_a_deployment_waits_for_it(own_machine: 
         assert "worker-1  gpu=h200,zone=a" in run("agents").stdout
 
         woken = []
-        waiting = threading.Thread(target=lambda: woken.append(client.assignments(
+        waiting = threading.Thread(target=lambda: woken.append(AgentClient(client).assignments(
             peer, seen=first.revision, wait_s=60)))  # fmt: skip
         waiting.start()
         client.tag("m", "stable", 2)
@@ -95,18 +99,20 @@ def test_a_release_reaches_the_hosts_and_a_deployment_waits_for_it(own_machine: 
         assert second.record.content == versions[1].content
         content = versions[1].content
         reports = [AgentReport(content, percent=45, rate_bytes_s=12_000_000)]
-        client.report_agent(peer, host="worker-1", labels=labels, reports=reports)
+        AgentClient(client).report_agent(peer, host="worker-1", labels=labels, reports=reports)
         shown = run("rollout", "m@stable").stdout.splitlines()
         assert shown[0] == "m@stable v2, 10 bytes: 0 of 1 hosts have it, 1 fetching"
         assert shown[2].split() == ["worker-1", "fetching", "45", "%", "12.0", "MB/s", "-"]
-        client.join(peer, "127.0.0.1:1", content, complete=True)
+        SwarmClient(client).join(peer, "127.0.0.1:1", content, complete=True)
         assert run("rollout", "m@stable", "--wait").exit_code == 0
         assert json.loads(run("rollout", "m@stable", "--json").stdout)["complete"]
 
         paced = "place", "m", "--at-once", "1"
         assert "seem to run one: worker-1" in run(*paced).stderr
         assert "warning" not in run(*paced, "--on", "zone=b").stderr
-        client.report_agent(peer, host="worker-1", labels=with_signers(labels, "cluster"))
+        AgentClient(client).report_agent(
+            peer, host="worker-1", labels=with_signers(labels, "cluster")
+        )
         done = run(*paced, "--json")
         assert (json.loads(done.stdout)["at_once"], done.stderr) == (1, "")
         assert "nothing to retry" in run("rollout", "m", "--retry").stderr
@@ -119,7 +125,7 @@ def test_a_release_reaches_the_hosts_and_a_deployment_waits_for_it(own_machine: 
             ["m@stable", "gpu=h200,zone=a", "all", "1", "-", "placement"],
         ]
         assert run("unplace", "m@stable").stdout == "m@stable is not placed any more\n"
-        assert [one.name for one in client.assignments(peer).assignments] == ["m"]
+        assert [one.name for one in AgentClient(client).assignments(peer).assignments] == ["m"]
         run("unplace", "m")
         run("preheat", "m@v1", "--for", "2h")
         said = run("rollout", "m@stable", "--undo").stderr

@@ -30,6 +30,7 @@ from bench.played.tally import World
 from bench.report import page, thousands
 from tracker_raft import Cluster, TrackerClient
 from tracker_raft.config import Address, MachineLimits
+from tracker_raft.fleet.client.agent_client import AgentClient
 from tracker_raft.fleet.protocol.agents import ReportAgent
 from tracker_raft.fleet.protocol.turns import TurnStep
 
@@ -192,14 +193,15 @@ class Pair:
         """Let a third host hold the only turn."""
         operator, record = self.operator, self.operator.lookup(PLACED)
         other = f"other{self.cluster.identity.principal.peer_suffix}"
-        operator.report_agent(other, host="other", run=1, lease_s=10 * LIMIT_S)
+        AgentClient(operator).report_agent(other, host="other", run=1, lease_s=10 * LIMIT_S)
         operator.place(PLACED, at_once=1)
         about = other, 1, PLACED, record.version, record.content
         self.played.until(
-            lambda: operator.report_turn(*about, TurnStep.ASK, runs=1).granted, "it has the turn"
+            lambda: AgentClient(operator).report_turn(*about, TurnStep.ASK, runs=1).granted,
+            "it has the turn",
         )
         yield
-        operator.report_turn(*about, TurnStep.DONE, runs=record.version)
+        AgentClient(operator).report_turn(*about, TurnStep.DONE, runs=record.version)
 
     def end_leases(self) -> None:
         """Shorten both leases after each heartbeat, until the hosts have registered again."""

@@ -25,6 +25,7 @@ from tracker_raft import BadRequest, Conflict, NotFound, TrackerClient
 from tracker_raft.errors import UnknownOperation, Unsupported
 from tracker_raft.fleet.client.calls.copies import VersionCopies
 from tracker_raft.fleet.client.results import RolloutHost
+from tracker_raft.fleet.client.staging_client import StagingClient
 from tracker_raft.fleet.protocol.placements import RolloutState
 from tracker_raft.fleet.testing.agents import STORE_BYTES
 from tracker_raft.testing import ChaosCluster, placeholder
@@ -318,7 +319,7 @@ def test_a_push_whose_lease_has_ended_stages_again(cluster, client, source, monk
         return staged[-1]
 
     monkeypatch.setattr(TrackerClient, "stage", recorded)
-    ended = once(lambda: client.abort_stage(staged[0]))
+    ended = once(lambda: StagingClient(client).abort_stage(staged[0]))
     pushed = peer.push(source, "l", progress=ended, trackers=cluster.endpoints, agent=False)
     assert (pushed.record.version, len(staged), client.lookup("l").version) == (1, 2, 1)
 

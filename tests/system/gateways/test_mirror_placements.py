@@ -12,6 +12,7 @@ from tracker_raft.client.trust.joining import join_cluster
 from tracker_raft.cluster.local import Cluster
 from tracker_raft.errors import NotFound
 from tracker_raft.fleet.cli.history import print_history
+from tracker_raft.fleet.client.agent_client import AgentClient
 from tracker_raft.fleet.protocol.agents import AgentReport
 from tracker_raft.fleet.protocol.copies import ready_mark
 from tracker_raft.identity.join_token import JoinToken
@@ -24,6 +25,7 @@ from tracker_raft.origins.protocol.placed_repos import (
     placed_name,
     repo_url,
 )
+from tracker_raft.origins.reading_client import OriginClient
 from tracker_raft.origins.shared_layers import close_mirror
 from tracker_raft.protocol.swarm import Peers
 
@@ -46,7 +48,7 @@ def world(tmp_path):
 
 def agent_of(client, **options):
     peer = f"agent.{client.identity.principal.key[:16]}"
-    client.report_agent(peer, host=client.identity.principal.name, run=1, **options)
+    AgentClient(client).report_agent(peer, host=client.identity.principal.name, run=1, **options)
     return peer
 
 
@@ -55,11 +57,11 @@ def test_placing_an_image_again_waits_for_a_new_answer(world):
     peer = agent_of(client)
 
     def get_ready():
-        found = client.assignments(peer)
+        found = AgentClient(client).assignments(peer)
         (name,) = (one.name for one in found.assignments)
         assert repo_url(name) == IMAGE
-        revision = client.held_copies(peer).revision
-        client.report_copies(peer, revision, [], [], 0, ready_mark(name, None))
+        revision = AgentClient(client).held_copies(peer).revision
+        AgentClient(client).report_copies(peer, revision, [], [], 0, ready_mark(name, None))
 
     for _ in range(2):
         client.place(IMAGE)
@@ -67,7 +69,7 @@ def test_placing_an_image_again_waits_for_a_new_answer(world):
         get_ready()
         assert client.wait_for_rollout(IMAGE, deadline_s=60).is_complete
     client.place(IMAGE)
-    mark = mark_of(client.assignments(peer).assignments[0].name)
+    mark = mark_of(AgentClient(client).assignments(peer).assignments[0].name)
     failed = AgentReport(mark, "failed", message=NO_HUB_MIRROR)
     agent_of(client, reports=[failed])
     assert client.rollout(IMAGE).hosts[0].message == TOO_OLD
@@ -94,7 +96,7 @@ def test_only_agents_get_tickets_for_layers_after_the_step(world):
     first, second, eve = joined("first", own), joined("second", mixed), joined("eve", mixed)
     agent_of(first), agent_of(second)
     digest = hashlib.sha256(b"layer").digest()
-    draft, name = hashed_draft(digest, 5).draft, first.bind_hash(digest, 5)
+    draft, name = hashed_draft(digest, 5).draft, OriginClient(first).bind_hash(digest, 5)
 
     def has_ticket(one):
         return "ticket" in one.call(Peers(draft, ticket=True)).body

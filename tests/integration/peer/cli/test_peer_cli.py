@@ -20,6 +20,7 @@ from waiting import LIMIT_S
 
 from peer import Peer, Progress, assembly
 from peer.cli import display, group, names
+from peer.fetching_peer import parts_of
 from peer.transfer.download.errors import NoSource
 from tracker_raft.protocol.operation import Level
 
@@ -92,7 +93,7 @@ def test_get_tells_a_script_what_it_did(run: Run, shared: Peer, tmp_path: Path) 
     result = run("get", "models/a", "-o", "copy", "--json", "--durable")
     told = json.loads(result.stdout)
     assert told.pop("seconds") >= 0
-    assert told.pop("content") == next(iter(shared._service.contents)).hex()
+    assert told.pop("content") == next(iter(parts_of(shared).service.contents)).hex()
     assert told.pop("peer")
     assert told == {
         "event": "done",
@@ -205,7 +206,7 @@ def test_ls_peers_and_rm(run: Run, shared: Peer) -> None:
     assert run("ls", "other").stderr == "no name starts with 'other'\n"
     row = run("peers", "models/a").stdout.splitlines()[1].split()
     assert row == ["one", str(shared.address), "all", "rack-1"]
-    content = next(iter(shared._service.contents)).hex()
+    content = next(iter(parts_of(shared).service.contents)).hex()
     told = json.loads(run("peers", content, "--json").stdout)
     assert (told["content"], told["total"], told["peers"][0]["peer"]) == (content, 1, "one")
     assert run("rm", "models/a").stdout.startswith("removed models/a@v1  ")

@@ -14,6 +14,7 @@ from waiting import LIMIT_S, wait_until
 from peer import Cancelled, NoSource, Peer
 from peer.fetching import left_partials, moving_on
 from peer.fetching.resolver import Resolver
+from peer.fetching_peer import parts_of
 from peer.files.destination import part_path
 from peer.files.partials.partial import if_abandoned
 from peer.reading.streaming import stream
@@ -258,8 +259,8 @@ def test_a_stream_goes_on_in_the_next_version_only_with_the_same_file(world, mon
     request = FetchRequest("folder", DownloadOptions(include=("/film",)), moves_on=True)
     with pytest.raises(NoSource, match="withdrawn") if edited == "film" else nullcontext():
         stream(
-            world.bob.fetcher,
-            world.bob.sources.local,
+            parts_of(world.bob).fetcher,
+            parts_of(world.bob).fetcher.sources.local,
             request,
             lambda view: written.append(bytes(view)),
         )

@@ -20,7 +20,7 @@ from peer.files.partials.partial import is_held
 from peer.files.partials.piece_files import PieceFiles
 from peer.fleet.fetching.through_agent import AgentFetch
 from peer.following import catching_up, superseded
-from peer.sharing import settling, watcher
+from peer.sharing import change_finder, settling
 from peer.transfer.download import arriving
 from peer.transfer.download.downloader import Download
 
@@ -115,7 +115,7 @@ def office(tracker_cluster, tmp_path, monkeypatch):
         (catching_up, "STARVED_S"),
     ]:
         monkeypatch.setattr(module, name, 0.01)
-    monkeypatch.setattr(watcher, "AFTER_EVENT", (0.01, 0))
+    monkeypatch.setattr(change_finder, "AFTER_EVENT", (0.01, 0))
     monkeypatch.setattr(moving_on, "ASK_S", LIMIT_S)
     monkeypatch.setattr(moving_on, "PATIENCE_S", 0.01)
     monkeypatch.setattr(moving_on, "PATIENCE_MAX_S", NEVER)

@@ -9,6 +9,7 @@ import pytest
 from fake_client import FakeClient
 
 from peer import Peer
+from peer.fetching_peer import parts_of
 
 
 @pytest.fixture
@@ -45,7 +46,7 @@ def test_closing_a_result_stops_serving_just_its_files(bob, trackers, tmp_path):
 def test_a_repeated_fetch_adds_no_hold(bob, tmp_path):
     for _ in range(3):
         content = bob.fetch("doc", tmp_path / "a", seed=True).content
-    assert len(bob.sources.service._holds[content]) == 1
+    assert len(parts_of(bob).fetcher.sources.service._holds[content]) == 1
 
 
 def test_a_seeding_result_is_still_a_plain_value(bob, tmp_path):

@@ -18,7 +18,7 @@ from peer_world import PIECE, World, world_in
 
 from peer.content.manifest import Manifest
 from peer.files import failpoints
-from peer.files.partials.piece_files import part_path
+from peer.files.destination import part_path
 from peer.files.source.scan import scan
 from peer.limits import RUN_PIECES_MAX
 from peer.transfer.download.downloader import Download

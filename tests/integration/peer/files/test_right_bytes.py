@@ -14,6 +14,7 @@ from peer_world import no_source
 from waiting import wait_until
 
 from peer import Peer
+from peer.fetching_peer import parts_of
 from peer.files.open_files import OpenFiles
 from peer.files.partials.partial import PartialChanged
 from peer.files.partials.piece_files import PieceFiles
@@ -247,7 +248,7 @@ def test_a_shared_file_with_the_same_bytes_stays_shared(tmp_path, how):
     path.write_bytes(LARGE)
     with Peer(client=trackers, watch_s=0.01) as seeder, Peer(client=trackers) as peer:
         content = seeder.share(path, on_withdrawn=withdrawn.append).content
-        (source,) = seeder._service.contents[content]._sources
+        (source,) = parts_of(seeder).service.contents[content]._sources
         peer.fetch("shared", tmp_path / "before")
         if how == "restored":
             put_in_place(path, LARGE)

@@ -16,6 +16,7 @@ from waiting import wait_until
 
 import peer
 from peer.cli.follow import follow as command
+from peer.fetching_peer import parts_of
 from peer.files.partials.partial import Partial
 from peer.following import name_lookups
 from peer.following.blocking import follow
@@ -118,7 +119,7 @@ def test_an_edit_takes_only_its_file_away(share, bob, copy, seed):
 @pytest.mark.parametrize("seed", [False, True])
 def test_a_version_is_released_only_once_the_next_is_served(share, bob, copy, monkeypatch, seed):
     first, left, release = share().record.content, [], SharingService.release
-    held = bob.fetcher.sources.service.contents
+    held = parts_of(bob).fetcher.sources.service.contents
 
     def noted(service, content, holder):
         release(service, content, holder)
@@ -142,7 +143,7 @@ def test_a_version_stays_known_and_sends_nothing_between_its_download_and_its_se
     content, found, arrived = share().record.content, [], ServePolicy.arrived
 
     def asked(*arguments, **options):
-        seeder = bob.fetcher.sources.service.start().seeder
+        seeder = parts_of(bob).fetcher.sources.service.start().seeder
         found.append(seeder.announcements.here(content, None).count)
         with pytest.raises(Unavailable):
             seeder.announcements.find(content).require([])
@@ -162,7 +163,7 @@ def test_a_failed_delivery_leaves_nothing_served(share, bob, copy, monkeypatch):
     monkeypatch.setattr("peer.files.deliveries.merging.give_name", fail)
     with pytest.raises(LocalError, match="is full"), followed(bob, copy, seed=True):
         pass
-    assert not bob.fetcher.sources.service.contents
+    assert not parts_of(bob).fetcher.sources.service.contents
 
 
 def test_a_restart_serves_again_while_the_owner_is_away(share, bob, copy):
@@ -170,7 +171,7 @@ def test_a_restart_serves_again_while_the_owner_is_away(share, bob, copy):
         next(versions)
     with followed(bob, copy):
         assert described(peer.fetch("m", copy.with_name("third")).path) == FILES
-    assert not bob.fetcher.sources.service.contents
+    assert not parts_of(bob).fetcher.sources.service.contents
 
 
 def test_an_offline_start_serves_once_the_trackers_are_back(
@@ -192,7 +193,7 @@ def test_a_removed_name_is_served_again_only_when_it_is_back(share, bob, copy):
         wait_listed(bob, content := shared.record.content, complete=True)
         shared.close()
         bob.client.remove("m")
-        wait_until(lambda: not bob.fetcher.sources.service.contents, "nothing is served")
+        wait_until(lambda: not parts_of(bob).fetcher.sources.service.contents, "nothing is served")
         share()
         wait_listed(bob, content, complete=True)
 
@@ -216,7 +217,7 @@ def test_a_version_that_is_not_live_ends_the_service(share, bob, copy):
         wait_listed(bob, first, complete=True)
         share({"top": "new"}, live=False)
         wait_until(lambda: len(got) == 2, "the second version has arrived")
-        assert not bob.fetcher.sources.service.contents
+        assert not parts_of(bob).fetcher.sources.service.contents
 
 
 def test_an_iterator_serves_only_with_seed_and_until_its_result_is_closed(share, bob, copy):
@@ -231,7 +232,7 @@ def test_an_iterator_serves_only_with_seed_and_until_its_result_is_closed(share,
     first.close()
     assert (first.is_serving, second.is_serving) == (False, True)
     second.close()
-    assert not second.is_serving and not bob.fetcher.sources.service.contents
+    assert not second.is_serving and not parts_of(bob).fetcher.sources.service.contents
 
 
 def test_a_port_in_use_fails_only_a_seed(share, copy, caplog):
@@ -255,10 +256,10 @@ def test_another_fetch_of_the_version_brings_a_file_back_and_ends_nothing(
     content, left = share().record.content, []
     request = FetchRequest("m", DownloadOptions(), copy, seed=seed)
     options = FollowOptions("m", copy, seed=seed, serve_live=True)
-    with closing(ReplacedInPlace(bob.fetcher, options)) as destination:
+    with closing(ReplacedInPlace(parts_of(bob).fetcher, options)) as destination:
         destination.fetch(request)
         wait_listed(bob, content, complete=True)
-        monkeypatch.setattr(bob.fetcher.sources.service, "_leave", left.append)
+        monkeypatch.setattr(parts_of(bob).fetcher.sources.service, "_leave", left.append)
         (copy / "top").unlink()
         wait_listed(bob, content, complete=False)
         destination.fetch(request)
@@ -285,7 +286,7 @@ def test_a_restart_serves_its_version_while_the_newest_reaches_nobody(
             if is_listed:
                 assert described(peer.fetch(first, copy.with_name("third")).path) == FILES
             else:
-                assert first.content not in again.fetcher.sources.service.contents
+                assert first.content not in parts_of(again).fetcher.sources.service.contents
         finally:
             cancel.set()
             work.result()

@@ -19,6 +19,7 @@ from tuning import tune
 from waiting import LIMIT_S, wait_until
 
 from peer import Peer
+from peer.fetching_peer import parts_of
 from peer.files.partials.piece_files import PieceFiles
 from peer.fleet.agent.bound import BoundNames
 from peer.gateways import lookups
@@ -144,7 +145,10 @@ def test_a_file_on_demand_may_rest_between_reads(host, monkeypatch):
         peer.open("f", on_demand=True) as file,
     ):
         assert file.read(10) == DATA[:10]
-        wait_until(lambda: not host.giver.sources.service.connections, "the idle peer is left")
+        wait_until(
+            lambda: not parts_of(host.giver).fetcher.sources.service.connections,
+            "the idle peer is left",
+        )
         file.seek(-10, 2)
         assert file.read() == DATA[-10:]
 

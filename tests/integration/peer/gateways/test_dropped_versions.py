@@ -11,6 +11,7 @@ from waiting import LIMIT_S
 from peer.gateways.reader import AgentReader
 from peer.gateways.s3.options import S3Options
 from peer.transfer.download.errors import NoSource
+from tracker_raft.client.swarm_client import SwarmClient
 
 pytestmark = pytest.mark.full
 
@@ -27,7 +28,7 @@ def replace_version(site, *, is_served=False):
     site.publish("d", {"a": b"22", "b": b"22"}, "t")
     site.trackers.remove("d@v1")
     for one in () if is_served else site.trackers.peers(old).peers:
-        site.trackers.leave(one.peer, old)
+        SwarmClient(site.trackers).leave(one.peer, old)
 
 
 def file_system(site):

@@ -20,6 +20,7 @@ from peer.origins.session import Session
 from peer.tasks import Cancel, interrupted_by
 from tracker_raft.config import MIB, Address
 from tracker_raft.origins.protocol.placed_repos import BOUND_TO, repo_name
+from tracker_raft.origins.reading_client import OriginClient
 
 WEIGHTS = random.Random(1).randbytes(13 * MIB)
 SMALL = {f"d/{number}.json": b"%d" % number for number in range(5)}
@@ -123,8 +124,8 @@ def test_ranges_of_a_file_that_peers_have_come_from_them(world, monkeypatch):
     monkeypatch.setattr(opening, "OFFERED_BYTES", 10)
     first, second = world.host("a"), world.host("b")
     first.read("weights")
-    name = world.trackers.bind_hash(hashlib.sha256(WEIGHTS).digest(), len(WEIGHTS))
-    wait_until(lambda: world.trackers.origin(name).peers, "it is offered")
+    name = OriginClient(world.trackers).bind_hash(hashlib.sha256(WEIGHTS).digest(), len(WEIGHTS))
+    wait_until(lambda: OriginClient(world.trackers).origin(name).peers, "it is offered")
     assert second.read("weights", Range="bytes=0-999") == WEIGHTS[:1000]
     assert world.hub.sent == len(WEIGHTS)
 

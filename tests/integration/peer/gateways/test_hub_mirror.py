@@ -15,6 +15,7 @@ from waiting import bytes_at, wait_until
 
 from peer import Peer
 from peer.content.manifest import FileEntry, Kind, Manifest, content_id
+from peer.fetching_peer import parts_of
 from peer.gateways import access
 from peer.gateways.hub import upstream
 from peer.gateways.hub.mirror import HUB, upstream_for
@@ -25,6 +26,7 @@ from peer.origins import work
 from peer.origins.lingering import ServedDraft
 from tracker_raft.config import MIB, Address
 from tracker_raft.errors import BadRequest
+from tracker_raft.origins.reading_client import OriginClient
 
 WEIGHTS = random.Random(1).randbytes(9 * MIB + 5)
 DIGEST = hashlib.sha256(WEIGHTS).digest()
@@ -43,7 +45,7 @@ def world(tmp_path, monkeypatch):
 
 def offers(host, data=WEIGHTS):
     draft = content_id(draft_for(Key("", hashlib.sha256(data).digest(), len(data))).encode())
-    return isinstance(host.peer.sources.service.contents.get(draft), ServedDraft)
+    return isinstance(parts_of(host.peer).fetcher.sources.service.contents.get(draft), ServedDraft)
 
 
 def broken_off(reply):
@@ -262,12 +264,19 @@ def test_a_lying_reader_poisons_nobody_not_even_who_resumes(world, tmp_path, mon
     lie = bytes(100) + WEIGHTS[100:]
     (tmp_path / "lie").write_bytes(lie)
     liar = world.ends.enter_context(Peer(client=world.trackers, agent=False))
-    service, shared = liar.sources.service, liar.share(tmp_path / "lie", "lie")
+    service, shared = parts_of(liar).fetcher.sources.service, liar.share(tmp_path / "lie", "lie")
     whole, encoded = service.contents[shared.content], draft_for(Key("", DIGEST, len(lie))).encode()
     service.serve_content(ServedDraft(encoded, whole, service.contents.get))
-    name, hashes = world.trackers.bind_hash(DIGEST, len(lie)), whole.manifest.files[0].hashes
-    while claim := world.trackers.claim_part(name, liar.id, draft=content_id(encoded)):
-        world.trackers.report_part(name, liar.id, claim, hashes[(claim.part - 1) * 256 :][:256])
+    name, hashes = (
+        OriginClient(world.trackers).bind_hash(DIGEST, len(lie)),
+        whole.manifest.files[0].hashes,
+    )
+    while claim := OriginClient(world.trackers).claim_part(
+        name, liar.id, draft=content_id(encoded)
+    ):
+        OriginClient(world.trackers).report_part(
+            name, liar.id, claim, hashes[(claim.part - 1) * 256 :][:256]
+        )
     host, go, digests_of = world.host(), world.hold_from(0), work.digests_of
     # The lie is found only after its first bytes were sent.
     monkeypatch.setattr(work, "digests_of", lambda *file: go.wait(60) and digests_of(*file))
@@ -275,7 +284,9 @@ def test_a_lying_reader_poisons_nobody_not_even_who_resumes(world, tmp_path, mon
     assert reply.read(100) == bytes(100)
     go.set()
     broken_off(reply)
-    wait_until(lambda: not world.trackers.origin(name).origin.known, "the lie is forgotten")
+    wait_until(
+        lambda: not OriginClient(world.trackers).origin(name).origin.known, "the lie is forgotten"
+    )
     for _ in range(2):
         resumed = host.ask(FILE, Range="bytes=1000-")
         assert (resumed.status, resumed.data == WEIGHTS) == (200, True)
@@ -395,7 +406,7 @@ def test_a_restricted_repository_goes_only_to_the_entitled(world, caplog, kind):
 
     entry = FileEntry("", len(secret), False, hashlib.sha256(secret).digest())
     assert not host.store.pieces.has_file(entry, Manifest(Kind.FILE, MIB, (entry,)).piece_bytes)
-    assert not host.store.contents() and not host.peer.sources.service.contents
+    assert not host.store.contents() and not parts_of(host.peer).fetcher.sources.service.contents
     assert {sent for path, sent in world.hub.requests if path.startswith("/cdn/")} == {""}
     # A fetch tidies up after its response, and the agent's heartbeats change the machine.
     on_disk = [Path(top, name) for top, _, names in os.walk(host.store.directory) for name in names]

@@ -15,6 +15,7 @@ from origins.registries import INDEX, MANIFEST, basic, digest_of
 from waiting import wait_until
 
 from peer.content.manifest import content_id
+from peer.fetching_peer import parts_of
 from peer.fleet.agent import serving
 from peer.gateways.oci import catalog
 from peer.gateways.pull_through import bodies, questions
@@ -177,7 +178,7 @@ def test_a_private_layer_is_offered_only_while_its_prefix_is_shared(world, monke
     (layer,) = host.store.contents()
     host.close()
     host = world.host(shared=[f"{registry.host}/{prefix}"] if prefix else [])
-    served = host.peer.sources.service.contents
+    served = parts_of(host.peer).fetcher.sources.service.contents
     for number in range(2):  # the second is served after all that was due with the first
         put(host.store, random_file(world.directory / f"later{number}"), f"later{number}")
         wanted = {one.content for one in host.store.contents()} - {layer.content}

@@ -7,6 +7,7 @@ from gateways.adapters import ANY_PORT, site_in
 from waiting import wait_until
 
 from peer.fetching import resolver
+from peer.fetching_peer import parts_of
 from peer.gateways import lookups, polls
 from peer.gateways.s3.options import S3Options
 
@@ -164,11 +165,11 @@ def test_ranges_and_directories_of_fsspec_keep_their_version(site):
 def test_a_poller_does_not_go_back_to_a_cached_resolution(site, monkeypatch, is_s3):
     fs, path = p2p(site)
     poll = Boto(site).head_until_changed if is_s3 else lambda: fs.info(path)["size"]
-    first, stored = poll(), site.peer.host.binding("d@t")
+    first, stored = poll(), parts_of(site.peer).host.binding("d@t")
     release(site)
     wait_until(lambda: poll() != first, "the new version is seen")
     site.keep("d@t")
-    for host in (site.peer.host, fs.names.peer.host):
+    for host in (parts_of(site.peer).host, parts_of(fs.names.peer).host):
         monkeypatch.setattr(host, "binding", {"d@t": stored}.get)
     site.trackers.away = True
     assert first not in [poll() for _ in range(5)]

@@ -11,6 +11,7 @@ from machine_client import MachineClient
 from origins.registries import PASSWORDS, Registry, basic, digest_of
 from waiting import wait_until
 
+from peer.fetching_peer import parts_of
 from peer.gateways.oci import shared_manifests
 from peer.gateways.pull_through import bodies
 from peer.origins.oci.logins import own_login
@@ -41,7 +42,7 @@ def habit(registry, applies, *reply):
 
 
 def counts(host):
-    return host.peer.sources.counters.mirrored.read()
+    return parts_of(host.peer).fetcher.sources.counters.mirrored.read()
 
 
 @pytest.mark.full
@@ -81,7 +82,7 @@ def test_an_absent_host_that_returns_sends_the_manifest_that_the_registry_refuse
     a.get(TAG)
     wait_until(lambda: any(one.complete for one in holders(world)), "a offers the manifest")
     world.trackers.skip(10)
-    seeder = a.peer.sources.service.start().seeder
+    seeder = parts_of(a.peer).fetcher.sources.service.start().seeder
     remember(b.peer, PeerRecord(seeder.peer, str(seeder.address), True))
     habit(registry, lambda one: one.method == "GET" and "/manifests/" in one.path, 404, {})
     admit = seeder.greeted
@@ -151,7 +152,7 @@ def test_a_login_takes_over_when_the_anonymous_quota_ends(world):
     assert (host.get(TAG, **ann).data, host.get(BLOB, **ann).data) == (world.image.manifest, LAYER)
     registry.add_image("team/app", "2", [b"two"])
     assert host.get("manifests/2").status == 503
-    assert host.peer.sources.counters.refusals.read() == {"quota": 1}
+    assert parts_of(host.peer).fetcher.sources.counters.refusals.read() == {"quota": 1}
 
 
 @pytest.mark.parametrize("status", [403, 404])

@@ -14,6 +14,7 @@ from gateways.adapters import ANY_PORT, Fsspec, site_in
 from peer_world import Gate, send_only_for_readers
 from waiting import LIMIT_S, wait_until
 
+from peer.fetching_peer import parts_of
 from peer.gateways import holds
 from peer.gateways.reader import AgentReader
 from peer.gateways.s3 import bucket
@@ -266,8 +267,8 @@ def test_a_name_without_a_source_fails_each_listing_that_needs_it(site, s3, monk
     lost = site.publish("t/lost", {"a": b"1"}).record.content.hex()
     site.publish("t/lost/below", {"a": b"2"})
     site.publish("t/m", {"a": b"3"})
-    real = site.peer.fetcher.list_files
-    monkeypatch.setattr(site.peer.fetcher, "list_files", list_files)
+    real = parts_of(site.peer).fetcher.list_files
+    monkeypatch.setattr(parts_of(site.peer).fetcher, "list_files", list_files)
     assert s3.listed("t/", "/") == ["t/lost/", "t/m/"]
     assert s3.listed("t/lost/below/") == ["t/lost/below/a"]
     listings = (f"?prefix={one}" for one in ("", "t/", "t/lost", "t/lost/", "t/lost@v1"))
@@ -286,8 +287,8 @@ def test_a_listing_does_not_wait_for_names_that_no_peer_has(site, s3, monkeypatc
         lost = site.publish(name, {"f": name.encode()})
         lost.close()
         wait_until(lambda one=lost: not site.trackers.peers(one.record.content).total, "it left")
-    asked, real = [], site.peer.fetcher.list_files
-    monkeypatch.setattr(site.peer.fetcher, "list_files", list_files)
+    asked, real = [], parts_of(site.peer).fetcher.list_files
+    monkeypatch.setattr(parts_of(site.peer).fetcher, "list_files", list_files)
     assert (s3.ask("/p2p?prefix=t/").status, asked) == (503, [])
 
 

@@ -18,8 +18,10 @@ from waiting import LIMIT_S, wait_until
 from peer.origins import draft, last_resort, work
 from peer.origins.files import OriginFile
 from peer.transfer.swarm import budget
+from tracker_raft.client.swarm_client import SwarmClient
 from tracker_raft.config import MIB
 from tracker_raft.origins.protocol.operations import ClaimPart, ReadOrigin
+from tracker_raft.origins.reading_client import OriginClient
 from tracker_raft.protocol.records import PeerRecord
 
 pytestmark = pytest.mark.full
@@ -55,16 +57,20 @@ def read_by(world: World, holder: PeerRecord, pieces: int = 4) -> None:
     encoded = plan.encode()
     known = hashlib.sha256(encoded).digest()
     sizes = {"manifest_bytes": len(encoded), "size": plan.size, "pieces": plan.pieces.count}
-    fence = client.claim_part(NAME, holder.peer).fence
-    client.describe_origin(NAME, holder.peer, fence, draft=known, **sizes, part_pieces=4)
-    claim = client.claim_part(NAME, holder.peer, draft=known)
+    fence = OriginClient(client).claim_part(NAME, holder.peer).fence
+    OriginClient(client).describe_origin(
+        NAME, holder.peer, fence, draft=known, **sizes, part_pieces=4
+    )
+    claim = OriginClient(client).claim_part(NAME, holder.peer, draft=known)
     hashes = (hashlib.sha256(DATA[n * PIECE :][:PIECE]).digest() for n in range(pieces))
-    client.report_part(NAME, holder.peer, claim, b"".join(hashes))
+    OriginClient(client).report_part(NAME, holder.peer, claim, b"".join(hashes))
     listed(world, holder, known)
 
 
 def listed(world: World, holder: PeerRecord, content: bytes) -> None:
-    world.client.join(holder.peer, holder.address, content, complete=True, lease_s=4 * CLAIM_S)
+    SwarmClient(world.client).join(
+        holder.peer, holder.address, content, complete=True, lease_s=4 * CLAIM_S
+    )
 
 
 def test_a_download_that_waits_tells_its_host(

@@ -19,6 +19,7 @@ from peer.origins.pushing.urls import UrlPublication
 from peer.transfer.download import time_limits
 from tracker_raft.config import MIB
 from tracker_raft.errors import LocalError
+from tracker_raft.origins.reading_client import OriginClient
 
 pytestmark = pytest.mark.full
 TWINS = [random.Random(seed).randbytes(3 * MIB + 1) for seed in range(2)]
@@ -188,15 +189,18 @@ def test_another_address_gives_the_pieces_that_a_host_took_away_only_if_they_mat
             last in one.headers["Range"] and not opened.wait(LIMIT_S)
         )
         early = pool.submit(world.fetch, first, "first", seed=False)
-        wait_until(lambda: world.client.origin(NAME).peers, "the first host serves")
+        wait_until(lambda: OriginClient(world.client).origin(NAME).peers, "the first host serves")
         to_new_paths(world, twin)  # the late host may list the origin at any time
-        draft, late = world.client.origin(NAME).origin.draft, pool.submit(fetch_and_leave, world)
+        draft, late = (
+            OriginClient(world.client).origin(NAME).origin.draft,
+            pool.submit(fetch_and_leave, world),
+        )
         early.result()
         first.close()
         world.end_claims()
         has_left.set()
         assert late.result() == TWINS[twin]
-    assert (world.client.origin(NAME).origin.draft == draft) == (twin == 0)
+    assert (OriginClient(world.client).origin(NAME).origin.draft == draft) == (twin == 0)
 
 
 def test_a_retired_address_that_redirects_to_the_twin_mixes_nothing(world):

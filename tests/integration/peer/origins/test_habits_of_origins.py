@@ -24,6 +24,7 @@ from peer.origins.files import OriginError, OriginRefused, describe_all
 from peer.origins.opening import open_origin
 from peer.origins.session import Session, is_same_server, retry_after_s
 from tracker_raft.config import MIB
+from tracker_raft.origins.reading_client import OriginClient
 
 OLD, NEW = (random.Random(seed).randbytes(3 * MIB + 5) for seed in (1, 2))
 LATE = "file:///late"
@@ -111,7 +112,7 @@ def test_a_file_that_has_changed_since_the_last_fetch_is_read_anew(world, monkey
 def count_renewals(world, monkeypatch):
     """The clock of the trackers moves only with them, by the time between two."""
     world.client.stop_clock()
-    fences, report = [], world.client.report_part
+    fences, report = [], OriginClient(world.client).report_part
 
     def report_part(name, peer, claim, hashes=b""):
         if claim.part:  # a slow description renews a claim too
@@ -194,7 +195,9 @@ def test_a_rate_limit_pauses_all_peers(world, monkeypatch):
     with ThreadPoolExecutor() as pool:
         tasks = [pool.submit(world.fetch, first, "first")]
         try:
-            wait_until(lambda: waits and not world.client.origin(NAME).is_free, "it waits")
+            wait_until(
+                lambda: waits and not OriginClient(world.client).origin(NAME).is_free, "it waits"
+            )
             tasks += [pool.submit(world.fetch, one, one.id) for one in late]
             wait_until(lambda: all(ask.count(one.id) > 10 for one in late), "the others look")
             assert not any(LATE in allowed for allowed in opened)
@@ -211,7 +214,7 @@ def test_a_peer_without_access_waits_for_one_that_reads(world, monkeypatch):
     monkeypatch.setattr(work.OriginWork, "_describe", lambda s: opened.append(describe_it(s)))
     world.server.answer_first = lambda handler, _: is_read(handler) and not go_on.wait(60)
     world.client.bind_origin(NAME, world.server.url)
-    claim_part = world.client.claim_part
+    claim_part = OriginClient(world.client).claim_part
     monkeypatch.setattr(
         world.client,
         "claim_part",
@@ -219,7 +222,7 @@ def test_a_peer_without_access_waits_for_one_that_reads(world, monkeypatch):
     )
     with ThreadPoolExecutor() as pool:
         tasks = [pool.submit(world.fetch, world.peer(), "0")]
-        wait_until(lambda: world.client.origin(NAME).origin.draft, "it is described")
+        wait_until(lambda: OriginClient(world.client).origin(NAME).origin.draft, "it is described")
         tasks.append(pool.submit(world.fetch, world.peer("https://example.org/"), "1"))
         try:
             wait_until(lambda: opened or tasks[1].done(), "it has tried")

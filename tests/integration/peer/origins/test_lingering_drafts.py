@@ -4,6 +4,7 @@ import pytest
 from origins.origin_world import NAME, quick_world
 from waiting import wait_until
 
+from peer.fetching_peer import parts_of
 from peer.files.source.scan import scan
 from peer.origins import lingering
 
@@ -18,7 +19,7 @@ def world(tmp_path, monkeypatch):
 
 def test_a_draft_leaves_and_returns_with_its_content(world):
     peer = world.peer()
-    fetched, service = world.fetch(peer), peer.sources.service
+    fetched, service = world.fetch(peer), parts_of(peer).fetcher.sources.service
     (draft,) = service.contents.keys() - {fetched.content}
     peer.withdraw(fetched.content)
     wait_until(lambda: draft not in service.contents, "the draft is withdrawn")
@@ -29,5 +30,5 @@ def test_a_draft_leaves_and_returns_with_its_content(world):
 def test_the_draft_of_a_published_name_ends(world, monkeypatch):
     monkeypatch.setattr(lingering, "LINGER_S", 0.01)
     peer = world.peer()
-    content, served = world.fetch(peer).content, peer.sources.service.contents
+    content, served = world.fetch(peer).content, parts_of(peer).fetcher.sources.service.contents
     wait_until(lambda: served.keys() == {content}, "only the content is served")

@@ -29,6 +29,7 @@ from peer.origins.urls import encoded_url
 from tracker_raft.config import MIB
 from tracker_raft.errors import BadRequest, NotFound
 from tracker_raft.origins.protocol.operations import check_new_url
+from tracker_raft.origins.reading_client import OriginClient
 
 OLD, NEW = (random.Random(seed).randbytes(3 * MIB + 5) for seed in (1, 2))
 
@@ -145,7 +146,7 @@ def test_a_peer_that_comes_after_a_push_gets_the_commit_of_the_others(store, wor
     store.after_read = lambda: store.sent > MIB and go_on.wait(60)
     world.client.bind_origin(NAME, "hf://org/model/a", readers=2)
     monkeypatch.setattr(work, "DESCRIBE_S", 0)
-    claim_part, first = world.client.claim_part, world.peer("hf://org/")
+    claim_part, first = OriginClient(world.client).claim_part, world.peer("hf://org/")
     busy = []
 
     def one_at_a_time(name, peer, **options):
@@ -178,7 +179,7 @@ def test_a_peer_that_comes_after_a_push_gets_the_commit_of_the_others(store, wor
 @pytest.mark.parametrize("replies", [1, 1000])
 @pytest.mark.parametrize("objects", [{"a": OLD, "b": b"b" * 1000}, {"not in LFS": b"small"}])
 def test_damage_is_found_by_the_hash_of_the_hub(store, world, monkeypatch, replies, objects):
-    claim_part = world.client.claim_part
+    claim_part = OriginClient(world.client).claim_part
 
     def without_the_wait(name, peer, **options):
         """To report the damage, the peer claims a part that it has just read."""

@@ -28,7 +28,7 @@ from peer.tasks import Scope
 from tracker_raft.config import MIB
 from tracker_raft.errors import Forbidden, NotFound
 from tracker_raft.origins.protocol.operations import ReadOrigin
-from tracker_raft.origins.reading_client import PartClaim
+from tracker_raft.origins.reading_client import OriginClient, PartClaim
 from tracker_raft.protocol.fields import ContentId
 
 DATA = random.Random(7).randbytes(5 * MIB + 123)
@@ -63,7 +63,7 @@ def scan_id(path: Path) -> bytes:
 def test_only_those_who_read_open_the_origin(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     """Broken: many peers ask for each part, and those that do not get it use the processor for
     connections that they do not need."""
-    opened, faster, claim = list[str](), iter(range(20)), world.client.claim_part
+    opened, faster, claim = list[str](), iter(range(20)), OriginClient(world.client).claim_part
 
     def claim_part(*asked: str, draft: bytes = b"", lost: int = 0) -> PartClaim | None:
         if draft and next(faster, None) is not None:
@@ -278,11 +278,13 @@ def claimed_by_the_dead(client: MachineClient, server: OriginServer) -> PartClai
     plan = draft.draft_of([OriginFile("", len(DATA), server.etag)])
     encoded = plan.encode()
     known = hashlib.sha256(encoded).digest()
-    first = client.claim_part(NAME, dead)
+    first = OriginClient(client).claim_part(NAME, dead)
     assert first is not None
     sizes = {"manifest_bytes": len(encoded), "size": plan.size, "pieces": plan.pieces.count}
-    client.describe_origin(NAME, dead, first.fence, draft=known, **sizes, part_pieces=2)
-    claim = client.claim_part(NAME, dead, draft=known)
+    OriginClient(client).describe_origin(
+        NAME, dead, first.fence, draft=known, **sizes, part_pieces=2
+    )
+    claim = OriginClient(client).claim_part(NAME, dead, draft=known)
     assert claim is not None and claim.part == 1
     return claim
 
@@ -304,10 +306,10 @@ def test_the_pieces_of_a_dead_peer_are_read_with_its_part(
     monkeypatch.setattr(work, "LOST_ALONE_S", 0)
     claim = claimed_by_the_dead(world.client, world.server)
     piece = hashlib.sha256(DATA[: MIB // 2]).digest()
-    world.client.report_part(NAME, "dead", claim, piece)
+    OriginClient(world.client).report_part(NAME, "dead", claim, piece)
 
     def both_wait() -> bool:
-        update = world.client.origin(NAME)
+        update = OriginClient(world.client).origin(NAME)
         return update.peers == 2 and update.origin.known == update.origin.pieces - 1
 
     with ThreadPoolExecutor(1) as pool:

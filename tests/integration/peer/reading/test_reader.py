@@ -14,8 +14,8 @@ from peer_world import QUICK, small_pieces
 from waiting import wait_until
 
 from peer import Peer
+from peer.fetching_peer import parts_of
 from peer.gateways.reader import AgentReader
-from peer.peer import agent_and_store_of, fetcher_of
 from peer.reading import on_demand
 from peer.reading.reader import Reader
 from peer.transfer.download.downloader import Download
@@ -50,17 +50,19 @@ def world(tmp_path, monkeypatch):
             ends.enter_context(Peer(client=trackers, limits=QUICK, agent=False)) for _ in "ab"
         )
         agent = ends.enter_context(running_agent(tmp_path / "store", trackers, socket))
-        scope = ends.enter_context(agent.peer.scope.child())
+        scope = ends.enter_context(parts_of(agent.peer).scope.child())
         yield SimpleNamespace(
             content=giver.share(tmp_path / "d", "d").record.content,
             giver=giver,
             trackers=trackers,
             downloads=downloads,
             agent=agent,
-            program=Reader(fetcher_of(program), agent_and_store_of(program), program.scope),
+            program=Reader(
+                parts_of(program).fetcher, parts_of(program).local, parts_of(program).scope
+            ),
             in_agent=AgentReader(
-                fetcher_of(agent.peer),
-                agent_and_store_of(agent.peer),
+                parts_of(agent.peer).fetcher,
+                parts_of(agent.peer).local,
                 scope,
                 agent.store,
                 agent.agent.agent.core.fetches,

@@ -12,10 +12,12 @@ from peer_world import QUICK, Gate, small_pieces
 from waiting import LIMIT_S, wait_until
 
 import peer
+from peer.fetching_peer import parts_of
 from peer.files.source import hash_cache
 from peer.files.source.changing_files import ChangingFiles
-from peer.sharing import settling, versions, watcher
+from peer.sharing import change_finder, settling, versions, watcher
 from peer.sharing.tree import Tree
+from peer.sharing.whole_policy import WholePolicy
 from peer.tasks import path_events
 from tracker_raft.errors import Busy, Unavailable
 from tracker_raft.support.system import syscalls
@@ -33,8 +35,8 @@ def _never_settles(monkeypatch):
     for name in ("QUIET_S", "AFTER_DELETION_S", "WHILE_OPEN_S"):
         monkeypatch.setattr(settling, name, NEVER)
     for name, value in {"AFTER_EVENT": (0.01, 0), "UNNOTIFIED": (0.05, 0)}.items():
-        monkeypatch.setattr(watcher, name, value)
-    monkeypatch.setattr(watcher, "NOTIFIED", (NEVER, 0))
+        monkeypatch.setattr(change_finder, name, value)
+    monkeypatch.setattr(change_finder, "NOTIFIED", (NEVER, 0))
     monkeypatch.setattr(versions, "LARGE_AFTER_S", 0.0)
     monkeypatch.setattr(versions, "AGAIN_BYTES_S", 10**15)
     with small_pieces():
@@ -65,12 +67,12 @@ def bob(tracker_cluster):
 @pytest.fixture
 def unaware(monkeypatch):
     """The watcher learns of no change, so only the requests can."""
-    monkeypatch.setattr(watcher.Watcher, "_look", lambda _: NEVER)
+    monkeypatch.setattr(WholePolicy, "look", lambda _: NEVER)
 
 
 def share(ann, path):
     shared = ann.share(path, "docs", watch=True)
-    return ann._service.contents[shared.record.content]
+    return parts_of(ann).service.contents[shared.record.content]
 
 
 def listed(ann, reference="docs@v1"):
@@ -142,10 +144,10 @@ def test_each_change_costs_only_its_pieces(ann, docs, monkeypatch, tmp_path):
     for number, (name, (change, lost)) in enumerate(2 * [*CHANGES.items()]):
         is_aware = number < len(CHANGES)
         if not is_aware:
-            monkeypatch.setattr(watcher.Watcher, "_look", lambda _: NEVER)
+            monkeypatch.setattr(WholePolicy, "look", lambda _: NEVER)
         copy = shutil.copytree(docs, tmp_path / str(number) / "docs")
         with ann.share(copy, "docs", watch=True, replace=True) as shared:
-            content = ann._service.contents[shared.record.content]
+            content = parts_of(ann).service.contents[shared.record.content]
             change(copy)
             here = [piece for piece in range(7) if piece not in lost]
             if is_aware:

@@ -10,8 +10,10 @@ import pytest
 from waiting import LIMIT_S, wait_until
 
 import peer
-from peer.sharing import settling, version_publisher, watcher
+from peer.fetching_peer import parts_of
+from peer.sharing import change_finder, settling, version_publisher, watched_share, watcher
 from tracker_raft import BadRequest, Conflict, OutcomeUnknown, TrackerClient
+from tracker_raft.fleet.client.staging_client import StagingClient
 from tracker_raft.support.system.inotify import Inotify
 from tracker_raft.testing import kill, placeholder
 
@@ -25,10 +27,10 @@ def _short_waits(monkeypatch):
     for name in ("QUIET_S", "AFTER_DELETION_S"):
         monkeypatch.setattr(settling, name, 0.05)
     for name, value in {"AFTER_EVENT": (0.01, 0), "UNNOTIFIED": (0.05, 0)}.items():
-        monkeypatch.setattr(watcher, name, value)
-    monkeypatch.setattr(watcher, "NOTIFIED", (NEVER, 0))
+        monkeypatch.setattr(change_finder, name, value)
+    monkeypatch.setattr(change_finder, "NOTIFIED", (NEVER, 0))
     monkeypatch.setattr(watcher, "NAME_S", NEVER)
-    monkeypatch.setattr(watcher, "RETRY_S", (0.05, 0.05))
+    monkeypatch.setattr(watched_share, "RETRY_S", (0.05, 0.05))
 
 
 @pytest.fixture
@@ -75,7 +77,7 @@ def test_each_save_makes_a_version_that_others_fetch(ann, docs, tmp_path):
     wait_until(lambda: files(ann) == {"sub/report", ".p2pignore"}, "the new exclusion")
     assert shared in shares and shared.is_serving
     shared.close()
-    assert not shared.is_serving and not ann._service.contents
+    assert not shared.is_serving and not parts_of(ann).service.contents
 
 
 def test_a_single_file_is_watched_without_notifications_too(ann, docs, monkeypatch):
@@ -109,8 +111,8 @@ def test_an_error_is_tried_again_soon_however_long_a_listing_takes(
     ann, docs, tmp_path, monkeypatch, caplog, gone
 ):
     slow = property(lambda _: NEVER, lambda *_: None)
-    monkeypatch.setattr(watcher.Watcher, "_listing_s", slow, raising=False)
-    monkeypatch.setattr(watcher, "UNNOTIFIED", (0.05, 1))
+    monkeypatch.setattr(change_finder.ChangeFinder, "listing_s", slow, raising=False)
+    monkeypatch.setattr(change_finder, "UNNOTIFIED", (0.05, 1))
     (tmp_path / "target").mkdir()
     (docs / "link").symlink_to(tmp_path / "target")
     shared = ann.share(docs, watch=True, follow_links=True)
@@ -171,19 +173,19 @@ def test_it_ends_when_another_takes_the_name_just_before_its_write(
     shared = ann.share(docs, watch=True, on_withdrawn=ended.put)
     save(docs / "sub/report", "a text of 18 bytes")
     assert reason in ended.get(timeout=LIMIT_S)
-    assert not shared.is_serving and not ann._service.contents
+    assert not shared.is_serving and not parts_of(ann).service.contents
     assert 18 not in [one.size for one in ann.client.files()]
 
 
 @pytest.mark.tracker_cluster(nodes=1, agents=1)
 def test_it_lets_a_running_push_go_first(tracker_cluster, ann, docs, caplog):
     shared, bob = ann.share(docs, watch=True), tracker_cluster.client("bob", deadline_s=LIMIT_S)
-    staged = bob.stage("docs", copies=1, **placeholder("pushed"))
+    staged = StagingClient(bob).stage("docs", copies=1, **placeholder("pushed"))
     save(docs / "sub/report", "two")
     wait_until(lambda: "somebody is pushing docs@v2" in caplog.text, "the warning")
     with pytest.raises(Conflict, match="is pushing"):
         ann.share(docs, watch=True, replace=True)
-    bob.abort_stage(staged)
+    StagingClient(bob).abort_stage(staged)
     wait_until(lambda: shared.version == 3, "the version after the failed push")
 
 
@@ -237,7 +239,7 @@ def test_it_refuses_the_names_of_others_and_accepts_their_neighbours(ann, docs):
             ann.share(docs, name, watch=True, replace=replace)
     with pytest.raises(BadRequest, match="'@'"):
         ann.share(docs, "taken@v1", watch=True)
-    assert not ann._service.contents
+    assert not parts_of(ann).service.contents
     assert ann.share(docs, "taken", watch=True, replace=True).version == 2
     assert ann.share(docs, watch=True).version == 1
 

@@ -13,7 +13,7 @@ from peer_limits import be_patient
 from waiting import LIMIT_S, wait_until
 
 from peer import Peer, PeerLimits
-from peer.peer import fetcher_of
+from peer.fetching_peer import parts_of
 from peer.transfer.download import downloader
 from peer.transfer.download.pipeline import DownloadConnection
 from peer.transfer.swarm import budget
@@ -159,7 +159,7 @@ def test_a_reader_of_the_whole_file_takes_it_from_the_importer(fleet):
     wait_until(lambda: len(fleet.downloads[0].snapshot()["peers"]) == 2, "the reader has asked")
     fleet.go.set()
     assert job.result(LIMIT_S) == data == first.result(LIMIT_S).path.read_bytes()
-    assert fetcher_of(publisher).sources.service.bytes_sent_by_zone["other"] < 2 * SIZE
+    assert parts_of(publisher).fetcher.sources.service.bytes_sent_by_zone["other"] < 2 * SIZE
 
 
 def test_the_only_host_of_a_zone_does_not_join_before_it_fetches(fleet):

@@ -19,6 +19,7 @@ from waiting import LIMIT_S, wait_until
 from peer import Peer
 from peer.files.destination import part_path
 from peer.transfer.download.errors import NoSource
+from tracker_raft.client.swarm_client import SwarmClient
 from tracker_raft.errors import BadRequest, LocalError, NotFound
 
 MIB = 1024 * 1024
@@ -127,7 +128,7 @@ def test_copies_elsewhere_are_waited_for(
 ) -> None:
     """Broken if a share that may end after K copies ends early, or never."""
     content = sharing.share(random_file(tmp_path / "f"), "n").record.content
-    trackers.join("half", "127.0.0.1:1", content, complete=False)
+    SwarmClient(trackers).join("half", "127.0.0.1:1", content, complete=False)
     done = threading.Event()
     polls: list[float] = []
 

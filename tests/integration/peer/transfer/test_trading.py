@@ -46,6 +46,7 @@ from peer.transfer.upload import seeder as seeder_module
 from peer.transfer.upload.bans import BAN_S, BREACHES_MAX, SOURCES_MAX, WINDOW_S, Bans
 from peer.transfer.upload.seeder import Seeder
 from peer.transfer.upload.slots import Slots
+from tracker_raft.client.swarm_client import SwarmClient
 from tracker_raft.errors import BadRequest, Busy, NotFound
 from tracker_raft.protocol import wire
 
@@ -168,7 +169,7 @@ def test_an_announcement_that_waits_for_trackers_delays_no_end(
 
     def join(*arguments, **options):
         begun.set()
-        return client.join(*arguments, **options, deadline_s=1000.0)
+        return SwarmClient(client).join(*arguments, **options, deadline_s=1000.0)
 
     monkeypatch.setattr(world.trackers, "join", join)
     with (

@@ -15,9 +15,9 @@ import pytest
 from fake_tracker import FakeCluster, FakeTracker, dead_address
 from quick_client import CONTENT, PATIENT, QUICK, client, publish
 from simulated_time import SimulatedTime
-from tracker_raft.client.features import META_FEATURE, supports
 from waiting import LIMIT_S
 
+from tracker_raft.client.swarm_client import SwarmClient
 from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.client.transport import connection, connections, requester
 from tracker_raft.client.transport.dial import ConnectionLost
@@ -87,7 +87,7 @@ def test_levels_say_what_the_reader_asked_for() -> None:
         tracker.peers(CONTENT)
         levels = [(r.get("level"), r.get("seen")) for r in one.requests if r["op"] != "status"]
         # A ticket for the content needs a tracker that knows the name which was looked up.
-        peers = ("local", None) if tracker.tickets is None else ("session", 2)
+        peers = ("local", None) if SwarmClient(tracker).tickets is None else ("session", 2)
         assert levels[-3:] == [("linearizable", None), ("session", 2), peers]
 
 

@@ -15,12 +15,14 @@ from fake_tracker import FakeTracker
 from patient import PATIENT
 from waiting import LIMIT_S, wait_until
 
+from tracker_raft.client.swarm_client import SwarmClient
 from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.client.transport import interruption, requester
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.transport.request_session import RequestSession
 from tracker_raft.config import Address
 from tracker_raft.errors import LocalError, OutcomeUnknown
+from tracker_raft.fleet.client.agent_client import AgentClient
 from tracker_raft.identity.principal import AccessRole
 from tracker_raft.support.net import dialling
 from tracker_raft.support.system.cancel import Cancel, interrupted_by
@@ -64,10 +66,10 @@ def connected():
     "call",
     [
         lambda client: client.lookup("a"),
-        lambda client: client.assignments("p", "seen"),
+        lambda client: AgentClient(client).assignments("p", "seen"),
         lambda client: client.status(client.endpoints[0]),
         lambda client: next(client.watch(from_index=1)),
-        lambda client: client.invitations("p").wait(),
+        lambda client: SwarmClient(client).invitations("p").wait(),
     ],
 )
 def test_a_read_ends_and_the_tracker_is_not_blamed(call):

@@ -13,6 +13,7 @@ from fake_tracker import FakeTracker
 from quick_client import CONTENT, PATIENT, client, publish
 from waiting import LIMIT_S, wait_until
 
+from tracker_raft.client.swarm_client import SwarmClient
 from tracker_raft.client.transport import connection, connections, interruption, stream
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.transport.dial import ConnectionLost
@@ -57,7 +58,7 @@ def open_at(tracker):
 
 def test_polls_and_calls_share_a_connection_and_get_their_replies_in_any_order(start):
     with Holding("invitations", "list") as one, client(one) as tracker:
-        polls = [start(tracker.invitations(peer).wait) for peer in "abc"]
+        polls = [start(SwarmClient(tracker).invitations(peer).wait) for peer in "abc"]
         held = [one.next() for _ in polls]
         publish(tracker)
         for port, (line, request) in reversed([*enumerate(held, 1)]):
@@ -75,7 +76,10 @@ def test_the_end_of_one_poll_leaves_the_other(start, ended, how):
             return feed.wait()
 
     with Holding("invitations") as one, client(one) as tracker:
-        feeds, cancels = [tracker.invitations(peer) for peer in "ab"], [Cancel(), Cancel()]
+        feeds, cancels = (
+            [SwarmClient(tracker).invitations(peer) for peer in "ab"],
+            [Cancel(), Cancel()],
+        )
         polls, held = zip(
             *((start(wait, *own), one.next()) for own in zip(feeds, cancels, strict=True)),
             strict=True,
@@ -107,7 +111,7 @@ def test_a_keyboard_interrupt_in_the_reader_ends_only_its_call(start, monkeypatc
         fake.serve(*one.next())
         (shared,) = tracker._requester._connections._open.values()
         wait_until(lambda: shared._reader, "the first call reads")
-        poll = start(tracker.invitations("a").wait)
+        poll = start(SwarmClient(tracker).invitations("a").wait)
         line, request = one.next()
         may_go.set()
         assert type(first.exception(LIMIT_S)) is KeyboardInterrupt
@@ -156,7 +160,7 @@ def test_a_signal_handler_that_stops_the_reader_holds_up_no_call(start, caller):
         before = signal.signal(signal.SIGUSR1, handle)
         try:
             interrupting = start(interrupt)
-            assert tracker.invitations("a").wait() == ()
+            assert SwarmClient(tracker).invitations("a").wait() == ()
         finally:
             signal.signal(signal.SIGUSR1, before)
         assert interrupting.result(LIMIT_S).attempts == 1 and one.connections == 1
@@ -200,10 +204,10 @@ def test_calls_that_need_a_connection_share_one_dial(start, monkeypatch):
 def test_abandoned_polls_do_not_fill_the_limit_of_a_connection(start, monkeypatch):
     monkeypatch.setattr(connection, "LEFT_POLLS_MAX", 3)
     with Holding("invitations") as one, client(one) as tracker:
-        stays = start(tracker.invitations("stays").wait)
+        stays = start(SwarmClient(tracker).invitations("stays").wait)
         one.next()
         for _ in range(3):
-            feed = tracker.invitations("goes")
+            feed = SwarmClient(tracker).invitations("goes")
             poll, _ = start(feed.wait), one.next()
             feed.close()
             poll.exception(LIMIT_S)
@@ -217,7 +221,7 @@ def test_abandoned_polls_do_not_fill_the_limit_of_a_connection(start, monkeypatc
 def test_a_poll_follows_a_call_to_the_next_tracker(start, monkeypatch, trouble):
     monkeypatch.setattr(connections, "SURPLUS_S", 0.01)
     with Holding("invitations") as one, Holding("invitations") as two, client(one, two) as tracker:
-        start(tracker.invitations("a").wait)
+        start(SwarmClient(tracker).invitations("a").wait)
         one.next()
         one.script(trouble)
         silence_s = 0.01 if trouble is fake.silent else LIMIT_S
@@ -232,7 +236,7 @@ def test_a_lease_leaves_a_clogged_connection(start, monkeypatch, cause):
     monkeypatch.setattr(connection, "CLOGGED_S", 0.01)
     monkeypatch.setattr(connections, "SURPLUS_S", 0.01)
     with Holding("invitations", "list") as one, client(one) as tracker:
-        poll = start(tracker.invitations("a").wait)
+        poll = start(SwarmClient(tracker).invitations("a").wait)
         line, request = one.next()
         frame = wire.encode({"id": request["id"], **NONE, "more": bytes(50_000)}, 100_000)
         cut = 1000 if cause == "large reply" else 0
@@ -273,7 +277,7 @@ def test_a_refusal_of_the_connection_is_no_verdict_on_the_writes_in_flight(start
 def test_an_ended_certificate_replaces_a_connection_on_which_a_poll_waits(start):
     ended = "the certificate of this connection has ended; connect again"
     with Holding("invitations") as one, client(one) as tracker:
-        start(tracker.invitations("a").wait)
+        start(SwarmClient(tracker).invitations("a").wait)
         old, _ = one.next()
         one.script(fake.fail("unavailable", message=ended))
         tracker.peers(CONTENT)

@@ -54,7 +54,7 @@ def test_each_step_lets_in_whom_it_says(tmp_path: Path) -> None:
         assert (await clear.reply())["error"] == "forbidden" and await clear.hung_up()
         assert "ok" in await secure.ask(op="list")
         late = await tracker.connect()
-        late.send({"id": 0, "op": "hello", "protocol": 1, "features": []})
+        late.send({"id": 0, "op": "hello", "protocol": 1})
         assert (await late.reply())["error"] == "forbidden"
         assert (await secure.ask(op="set_identity", mode="offered"))["error"] == "conflict"
         assert not Protection(own).accepts_clear

@@ -7,7 +7,10 @@ from patient_status import patient_status  # noqa: F401
 from waiting import LIMIT_S, wait_until
 
 from tracker_raft import BadRequest, Forbidden, LocalError, NotFound, TrackerClient
+from tracker_raft.client.swarm_client import SwarmClient
 from tracker_raft.cluster.identities import choose_trust
+from tracker_raft.fleet.client.agent_client import AgentClient
+from tracker_raft.fleet.client.staging_client import StagingClient
 from tracker_raft.identity.signer_trust import SignerTrust
 from tracker_raft.machine.snapshot.blocks import Reader
 from tracker_raft.protocol.trackers import TakeSnapshot
@@ -52,10 +55,10 @@ def leave_much_behind(cluster, operator):
     plan = ann.publish("team/plan", **placeholder("plan")).file
     cluster.client("bob", "reader").request_role("team")
     operator.revoke(cluster.user("bob").principal.key)
-    operator.report_agent("agent", host="h", run=1)
-    operator.join("somebody", "127.0.0.1:1", plan.content)
+    AgentClient(operator).report_agent("agent", host="h", run=1)
+    SwarmClient(operator).join("somebody", "127.0.0.1:1", plan.content)
     operator.place("team/plan")
-    operator.stage("staged", copies=1, **placeholder("staged"))
+    StagingClient(operator).stage("staged", copies=1, **placeholder("staged"))
     operator.bind_origin("bound", "http://127.0.0.1:1/a")
     operator.publish("gone", **placeholder("gone"))
     operator.remove("gone")

@@ -10,6 +10,7 @@ from peer.fleet.pushing.request import NOTHING, PushRequest
 from peer.fleet.pushing.run import Push
 from tests.sim.fleet.trackers import Client
 from tests.sim.fleet.turns import Turns, wait_until
+from tracker_raft.client.swarm_client import SwarmClient
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.errors import P2PError
 from tracker_raft.settings import NO_AGENT
@@ -20,7 +21,7 @@ PATIENCE_S = 45.0
 class Connection(Client):
     def __init__(self, fleet):
         super().__init__(fleet.trackers)
-        self._clock, self._push_signer = fleet.now_s, None
+        self._clock = fleet.now_s
         self.before = lambda operation: None
 
     def call(self, operation, **options):
@@ -52,9 +53,9 @@ class Job:
 
     def _run(self):
         push = Push(self, self.request, NO_AGENT)
-        push._cancel = SimpleNamespace(wait=self.let_pass, is_set=lambda: False)
-        push._limit_s = PATIENCE_S
-        push._limit = Deadline(PATIENCE_S, self.fleet.now_s) if self.request.wait else None
+        push._clock._cancel = SimpleNamespace(wait=self.let_pass, is_set=lambda: False)
+        push._clock.limit_s = PATIENCE_S
+        push._clock.limit = Deadline(PATIENCE_S, self.fleet.now_s) if self.request.wait else None
         try:
             self.pushed = push.run()
             if self.request.wait:
@@ -113,13 +114,15 @@ class Job:
 
     def _join(self, manifest, complete):
         self.served.add(content := self.fleet.learn(manifest).content)
-        self.client.join(self.peer, "127.0.0.1:1", content, complete=complete, lease_s=60)
+        SwarmClient(self.client).join(
+            self.peer, "127.0.0.1:1", content, complete=complete, lease_s=60
+        )
         return content
 
     def release(self, content, holder):
         self.served.discard(content)
         with suppress(P2PError):
-            self.client.leave(self.peer, content)
+            SwarmClient(self.client).leave(self.peer, content)
 
     # -- as a source ------------------------------------------------------------------------------
 

@@ -12,7 +12,9 @@ from tests.sim.fleet.losses.steps import fleet as fleet
 from tests.sim.fleet.losses.world import BROKEN
 from tests.sim.fleet.turns import wait_until
 from tests.sim.fleet.versions import read
+from tracker_raft.client.swarm_client import SwarmClient
 from tracker_raft.errors import Conflict
+from tracker_raft.fleet.client.agent_client import AgentClient
 from tracker_raft.machine.names import backed_up
 from tracker_raft.protocol.backups import BeginBackup, NoteBackup
 from tracker_raft.protocol.deletion_rules import RULES, Pressure, Reason, Rule
@@ -116,7 +118,9 @@ def test_a_tag_keeps_the_last_copy_of_an_earlier_good_version(fleet):
         world.operator.tag("m", "stable", number)
         world.operator.tag("m", "first", 1)
         world.run(8)
-    world.operator.join("publisher", "127.0.0.1:1", world.versions["m", 3].content, complete=True)
+    SwarmClient(world.operator).join(
+        "publisher", "127.0.0.1:1", world.versions["m", 3].content, complete=True
+    )
     world.run(20)
     assert "no room" in world.operator.rollout("m@stable").hosts[0].message
     world.operator.untag("m", "first")
@@ -367,7 +371,7 @@ def test_a_holder_that_the_push_has_not_chosen_repairs_before_it_switches(fleet,
     assert world.run(60, lambda: not is_rotten(world, other))
     assert world.run(60, lambda: world.operator.rollout("m@stable").is_complete)
     world.run(40)
-    assert not world.operator.assignments(other.peer).kept
+    assert not AgentClient(world.operator).assignments(other.peer).kept
 
 
 @pytest.mark.parametrize(("is_retired", "left"), [(False, [1, 3, 4]), (True, [3, 4])])

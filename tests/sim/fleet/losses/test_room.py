@@ -10,6 +10,7 @@ from tests.sim.fleet.losses.steps import attempt, killed, listed, model, push, s
 from tests.sim.fleet.losses.steps import fleet as fleet
 from tests.sim.fleet.losses.world import BROKEN
 from tracker_raft.errors import Conflict
+from tracker_raft.fleet.client.agent_client import AgentClient
 from tracker_raft.fleet.protocol.copies import ReportCopies
 from tracker_raft.fleet.protocol.staging import Stage
 from tracker_raft.protocol.backups import BeginBackup, NoteBackup
@@ -168,11 +169,11 @@ def test_an_agent_that_states_no_purpose_makes_room_for_the_push_that_it_lacks(f
     """A newer agent states none for its reserve or for ``store gc``."""
     world = with_a_broken_release(fleet(3, placed=True))
     client, undone = world.operator, {world.versions["m", 3].content}
-    revision = client.held_copies("h0").revision
+    revision = AgentClient(client).held_copies("h0").revision
     client.call(ReportCopies("h0", revision, (), (), 10**6, can_check=not is_old))
-    assert client.release_copies("h0", undone) == undone
+    assert AgentClient(client).release_copies("h0", undone) == undone
     client.call(Stage("m", bytes(32), 1, 10, 100, 524_288, copies=1))
-    client.release_copies("h0", undone)
+    AgentClient(client).release_copies("h0", undone)
     assert listed(world) == left
 
 
@@ -211,7 +212,7 @@ def test_of_two_hosts_that_evict_a_duplicate_at_once_only_one_may(fleet):
     for host in world.hosts.values():
         world.share(model(0), "d", host)
     assert world.run(120, lambda: len(world.counted("d")) == 2)
-    contents, release = {world.versions["d", 1].content}, world.operator.release_copies
+    contents, release = {world.versions["d", 1].content}, AgentClient(world.operator).release_copies
     assert [release(one, contents, only_duplicates=True) for one in world.hosts] == [
         set(),
         contents,

@@ -9,6 +9,7 @@ from unittest.mock import patch
 from peer.content.manifest import content_id
 from peer.files.source.scan import scan
 from peer.fleet.agent.dropped import DroppedVersions
+from peer.fleet.pushing import clock as push_clock
 from peer.fleet.pushing import run
 from peer.fleet.store import arrivals
 from peer.fleet.store.files import file_key
@@ -20,6 +21,7 @@ from tests.sim.fleet.trackers import Trackers
 from tests.sim.fleet.turns import wait_until
 from tests.sim.fleet.versions import Version, read
 from tests.sim.fleet.world import PUBLISHER, Fleet
+from tracker_raft.client.swarm_client import SwarmClient
 from tracker_raft.errors import P2PError
 from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.protocol.backups import NoteBackup
@@ -79,7 +81,7 @@ class World(Fleet):
 
     def __enter__(self):
         clock, enter = SimpleNamespace(monotonic=self.now_s), self._patches.enter_context
-        enter(patch.object(run, "time", clock))
+        enter(patch.object(push_clock, "time", clock))
         listening = set()  # the simulated disk has no pipes
         enter(patch.object(Loans, "_listen", lambda loans: listening.add(loans)))
         enter(patch.object(Loans, "_is_listening", lambda loans: loans in listening))
@@ -153,11 +155,13 @@ class World(Fleet):
         sizes = {"size": new.manifest.size, "manifest_bytes": len(new.manifest.encode())}
         sizes["piece_bytes"] = new.manifest.piece_bytes
         self.operator.publish(name, content=new.content, replace=True, **sizes)
-        self.operator.join(PUBLISHER, "127.0.0.1:1", new.content, complete=True, lease_s=60)
+        SwarmClient(self.operator).join(
+            PUBLISHER, "127.0.0.1:1", new.content, complete=True, lease_s=60
+        )
         fetch = host.core.fetches.join(new.content, name)
         self.run(4)
         host.core.fetches.leave(fetch)
-        self.operator.leave(PUBLISHER, new.content)
+        SwarmClient(self.operator).leave(PUBLISHER, new.content)
 
     def get(self, host, version, reference):
         """A job on ``host`` fetches a version by this reference."""

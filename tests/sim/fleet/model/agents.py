@@ -20,7 +20,6 @@ from peer.tasks import Cancel
 from peer.tasks.scope import Closing
 from tests.sim.fleet.model.trackers import NAME, Write, write_of
 from tracker_raft.errors import OutcomeUnknown
-from tracker_raft.fleet.client.calls.turns import TurnCalls
 from tracker_raft.fleet.client.results import Assignment
 from tracker_raft.protocol.records import FileRecord
 
@@ -57,7 +56,7 @@ class _Stopped(BaseException):
     """The step waits for an answer that it has not got yet."""
 
 
-class _Host(TurnCalls):
+class _Host:
     """Stands in for the journal, the link, the command and the trackers of one run of a step."""
 
     def __init__(self, agent: Agent, answers: tuple[Any, ...] = ()) -> None:

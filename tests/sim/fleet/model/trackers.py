@@ -16,7 +16,8 @@ from hashlib import sha256
 from types import SimpleNamespace
 from typing import Any, Final
 
-from tracker_raft.fleet.client.calls.placements import PlacementCalls, _assignments
+from tracker_raft.fleet.client.agent_client import _assignments
+from tracker_raft.fleet.client.calls.placements import PlacementCalls
 from tracker_raft.fleet.client.results import Assignment, Rollout
 from tracker_raft.fleet.machine.copies.conditions import AWAY_MS
 from tracker_raft.fleet.machine.rollouts.releases import ReleaseRow

@@ -10,8 +10,8 @@ import pytest
 from store_driver import PIECE, fill, listing, make_tree, store_for
 
 from peer.content.manifest import content_id
+from peer.files.destination import check_destination, part_path
 from peer.files.partials import piece_files as store_module
-from peer.files.partials.piece_files import check_destination, part_path
 from peer.files.source.scan import scan
 from tracker_raft.errors import LocalError
 

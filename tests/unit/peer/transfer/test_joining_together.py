@@ -8,6 +8,7 @@ from virtual_runner import VirtualRunner
 
 from peer.tasks import Scope
 from peer.transfer.announce.lease import PeerLease
+from tracker_raft.client.swarm_client import SwarmClient
 from tracker_raft.config import MachineLimits
 from tracker_raft.errors import LimitReached, NotFound
 
@@ -32,16 +33,16 @@ def test_a_whole_store_is_announced_in_batches_where_the_trackers_can(version, j
 def test_a_batch_stops_at_a_limit():
     trackers = MachineClient(MachineLimits(contents_per_lease_max=2))
     trackers.stop_clock()
-    assert trackers.join_many("p", ADDRESS, CONTENTS[:3]) == (60.0, 2)
+    assert SwarmClient(trackers).join_many("p", ADDRESS, CONTENTS[:3]) == (60.0, 2)
     with pytest.raises(LimitReached):
-        trackers.join_many("p", ADDRESS, CONTENTS[2:4])
+        SwarmClient(trackers).join_many("p", ADDRESS, CONTENTS[2:4])
     assert [trackers.peers(one).total for one in CONTENTS[:4]] == [1, 1, 0, 0]
 
 
 def test_a_batch_that_continues_a_lease_opens_no_new_one():
     trackers = MachineClient()
     with pytest.raises(NotFound):
-        trackers.join_many("p", ADDRESS, CONTENTS[:1], continues=True)
+        SwarmClient(trackers).join_many("p", ADDRESS, CONTENTS[:1], continues=True)
     assert not trackers.peers(CONTENTS[0]).peers
 
 
@@ -49,7 +50,7 @@ def test_a_peer_renews_its_lease_itself_only_when_heartbeats_stop():
     runner, trackers, renewed_s = VirtualRunner(), MachineClient(), []
     trackers.stop_clock()
     scope = Scope(runner)
-    trackers.renew = lambda *_, **__: renewed_s.append(scope.now_s()) or 40.0
+    SwarmClient(trackers).renew = lambda *_, **__: renewed_s.append(scope.now_s()) or 40.0
     lease = PeerLease(trackers, "p", ADDRESS, scope=scope)
     lease.join(CONTENTS[0], complete=True)
     for _ in range(10):

@@ -11,6 +11,7 @@ from peer.transfer.announce.trackers import PeerFinder
 from peer.transfer.download.peer_search import PeerSearch
 from peer.transfer.download.peer_table import Outlook
 from peer.transfer.swarm.budget import ANSWER_S
+from tracker_raft.client.swarm_client import SwarmClient
 
 
 @pytest.mark.parametrize(
@@ -21,7 +22,7 @@ def test_the_pause_grows_with_the_swarm_unless_a_download_has_no_peer(hosts, nee
     trackers, content = MachineClient(), bytes(32)
     trackers.stop_clock()
     for number in range(hosts):
-        trackers.join(f"p{number}", "10.0.0.1:1", content)
+        SwarmClient(trackers).join(f"p{number}", "10.0.0.1:1", content)
     outlook = Outlook.NOTHING if need == "any" else None
     peers = SimpleNamespace(is_idle=False, lacks_peers=need == "more", outlook=lambda _: outlook)
     pool = SimpleNamespace(budget=SimpleNamespace(patience_s=lambda _: ANSWER_S))

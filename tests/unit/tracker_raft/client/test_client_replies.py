@@ -21,7 +21,7 @@ from tracker_raft.client.transport.rotation import ENDPOINTS_MAX, Rotation
 from tracker_raft.client.trust import joining
 from tracker_raft.config import Address, ClientConfig
 from tracker_raft.errors import BadRequest, OutcomeUnknown, P2PError
-from tracker_raft.fleet.client.calls import placements
+from tracker_raft.fleet.client import agent_client
 from tracker_raft.fleet.protocol.placements import AwaitAssignments
 from tracker_raft.protocol.batches import NewFile
 from tracker_raft.protocol.files import WatchChanges
@@ -251,7 +251,7 @@ OTHERS: dict[str, tuple[Body, Callable[[Answering], object]]] = {
     "enroll": (ENROLLED, lambda c: read_reply(AwaitAssignments("p1"), c.call(), _enrolled)),
     "assignments": (
         {"revision": "ab", "assignments": ({"name": "a", "file": FILE},)},
-        lambda c: read_reply(AwaitAssignments("p1"), c.call(), placements._assignments),
+        lambda c: read_reply(AwaitAssignments("p1"), c.call(), agent_client._assignments),
     ),
 }
 

@@ -4,17 +4,10 @@ import pytest
 from fleet.placement_driver import assigned, place, report, unplace
 from machine_driver import Driver, publish
 
-from tracker_raft.errors import NotFound, Unsupported
-from tracker_raft.fleet.protocol.placements import AddPlacement, ReadPlacements
-from tracker_raft.machine.legacy.wide_tags import (
-    check_tags_allowed,
-    for_older_client,
-    may_have_wide_tags,
-)
+from tracker_raft.errors import NotFound
+from tracker_raft.fleet.protocol.placements import ReadPlacements
 from tracker_raft.machine.tracker_machine import TrackerMachine
-from tracker_raft.protocol import wire
-from tracker_raft.protocol.files import Lookup, Versions
-from tracker_raft.protocol.retention import Tag
+from tracker_raft.protocol.files import Lookup
 from tracker_raft.versions import RAISE_VERSION
 
 WIDE = "1.0.3", "2026-12-26", "3f9c0a7", "1234567", "RC1", "V1.0", "rC"
@@ -31,12 +24,6 @@ def at_version(version):
 
 def tag(word, version=1, name="m"):
     return {"op": "tag", "name": name, "tag": word, "version": version}
-
-
-def sent_to_older_client(reply):
-    packed = wire.pack({"ok": reply})
-    assert may_have_wide_tags(packed)
-    return for_older_client(wire.decode_body(packed))["ok"]
 
 
 @pytest.mark.parametrize("word", WIDE)
@@ -65,31 +52,11 @@ def test_an_older_log_records_the_refusal_of_older_releases(body):
     assert at_version(4).refused(body)[0] == "bad_request"
 
 
-def test_a_request_that_is_too_early_is_refused_with_the_cure():
-    for operation in Tag("m", "1.0.3", 1), AddPlacement("m@RC1"):
-        with pytest.raises(Unsupported, match=r"all trackers run release 0\.4\.0"):
-            check_tags_allowed(operation, 4)
-        check_tags_allowed(operation, 5)
-    for operation in Tag("M", "stable", 1), AddPlacement("3@v3"):
-        check_tags_allowed(operation, 4)
-
-
 def test_a_number_without_its_v_gets_a_hint():
     driver = at_version(5)
     with pytest.raises(NotFound, match="Version 2 is m@v2"):
         driver.query(Lookup("m@2"))
     assert "m@v2" in driver.refused(place("m@2", ahead=True))[1]
-
-
-def test_older_clients_get_the_other_tags_and_older_agents_the_version():
-    driver = at_version(5)
-    for word in "stable", "1.0.3", "RC1":
-        driver.ok(tag(word))
-        driver.ok(place(f"m@{word}"))
-    files = sent_to_older_client(driver.query(Versions("m")))["files"]
-    assert [one["tags"] for one in files] == [{"stable": 1}] * 2
-    found = sent_to_older_client(driver.machine.placements.assignments("a"))["assignments"]
-    assert [one["name"] for one in found] == ["m@v1", "m@stable"]
 
 
 @pytest.mark.parametrize("copies", [0, 1])

@@ -2,14 +2,14 @@
 
 import asyncio
 import contextvars
-import inspect
 import threading
+from functools import partial
 
 import pytest
 
 from tracker_raft.errors import Busy, LocalError
 from tracker_raft.support import awaiting
-from tracker_raft.support.async_wrappers import Wrapper, awaitable
+from tracker_raft.support.async_wrappers import Wrapper
 from tracker_raft.support.awaiting import LANE_CALLS_MAX, awaited, completed, polled
 from tracker_raft.support.system.cancel import interrupting
 
@@ -106,22 +106,6 @@ def test_nothing_interrupts_a_call_that_must_complete():
     assert tokens == [None]
 
 
-def test_an_awaitable_method_keeps_its_signature_and_docstring():
-    class Blocking:
-        def add(self, one: int, *, other: int = 2) -> int:
-            """Add them."""
-            return one + other
-
-    class Awaiting(Wrapper):
-        blocking = Blocking()
-        add = awaitable(Blocking.add)
-
-    assert asyncio.run(Awaiting().add(1, other=5)) == 6
-    assert inspect.iscoroutinefunction(Awaiting.add)
-    assert inspect.signature(Awaiting.add) == inspect.signature(Blocking.add)
-    assert Awaiting.add.__doc__ == "Add them."
-
-
 class Gated(Resource):
     def __init__(self):
         self.gate, self.begun = threading.Event(), []
@@ -135,7 +119,11 @@ class Gated(Resource):
 
 
 class AwaitingGated(Wrapper):
-    long, short = awaitable(Gated.long), awaitable(Gated.short)
+    async def long(self, deadline_s=None):
+        return await self._awaited(partial(self.blocking.long, deadline_s=deadline_s))
+
+    async def short(self):
+        return await self._awaited(partial(self.blocking.short))
 
 
 def test_long_calls_share_few_threads_and_starve_no_other_kind():

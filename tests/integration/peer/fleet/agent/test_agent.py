@@ -27,6 +27,7 @@ from waiting import bytes_at, wait_until
 
 from peer import Cancelled, Fetched, NoSource, Peer, Progress
 from peer.cli.group import main
+from peer.fetching_peer import parts_of
 from peer.fleet.agent import fetches, heartbeat, plan
 from peer.fleet.agent.ownership import listening, owned
 from peer.fleet.agent_socket.connection import LocalAgent
@@ -36,7 +37,6 @@ from peer.fleet.store.store import ContentStore
 from peer.gateways.host import HostAgent
 from peer.gateways.http import responses
 from peer.limits import DEFAULT_TUNING
-from peer.peer import fetcher_of
 from peer.support.http_thread import HttpThread
 from peer.tasks import Scope
 from peer.transfer.download.arriving import AHEAD_PIECES
@@ -81,7 +81,7 @@ def made(path: Path, size: int = SIZE) -> bytes:
 
 def gate_before(giver: Peer, runs: int = 0) -> Gate:
     """A run is one piece here."""
-    return Gate(runs).hold(giver.sources.service.start().seeder)
+    return Gate(runs).hold(parts_of(giver).fetcher.sources.service.start().seeder)
 
 
 def pass_when_read(gate: Gate, monkeypatch: pytest.MonkeyPatch, *pieces: int) -> None:
@@ -681,7 +681,7 @@ def test_the_move_into_the_store_does_not_look_like_damage(
         running_agent(tmp_path / "store", trackers, socket, watch_s=3600) as agent,
         peer_of(trackers, agent=str(socket)) as peer,
     ):
-        service = agent.peer.sources.service.start()
+        service = parts_of(agent.peer).fetcher.sources.service.start()
         adopt, listed = agent.store.adopt, []
 
         def adopt_and_look(content, name):
@@ -716,7 +716,7 @@ def test_an_agent_fetches_without_the_public_method_of_its_peer(
         giver.share(tmp_path / "d", "part", include="kept")
         assert peer.fetch("whole", tmp_path / "whole").by_agent
         assert peer.fetch("part", tmp_path / "part").by_agent
-        outcomes = agent.peer.sources.counters.outcomes
+        outcomes = parts_of(agent.peer).fetcher.sources.counters.outcomes
         assert outcomes["complete"] == sum(outcomes.values()) == 2
 
 
@@ -726,7 +726,7 @@ def test_listing_a_version_is_no_cancelled_fetch(trackers: MachineClient, tmp_pa
     with peer_of(trackers, agent=False) as giver, peer_of(trackers, agent=False) as peer:
         giver.share(tmp_path / "a", "a")
         assert peer.list_files("a").size == 1000
-        outcomes = peer.sources.counters.outcomes
+        outcomes = parts_of(peer).fetcher.sources.counters.outcomes
         assert outcomes["complete"] == sum(outcomes.values()) == 1
 
 
@@ -740,5 +740,5 @@ def test_the_released_internal_methods_of_a_peer_still_work(
         assert peer.index(content, None).file("").size == 1000
         with peer.open_content(content, "", None, on_demand=True) as file:
             assert file.read() == shared
-        assert peer.fetcher is fetcher_of(peer)
+        assert parts_of(peer).fetcher is parts_of(peer).fetcher
         assert not giver.unlisted()

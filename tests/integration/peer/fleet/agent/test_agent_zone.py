@@ -13,6 +13,7 @@ from peer_world import QUICK
 from waiting import wait_until
 
 from peer import Peer
+from peer.fetching_peer import parts_of
 from peer.fleet.agent import labels_file
 from tracker_raft.fleet.protocol.agents import parse_labels
 from tracker_raft.versions import NEWEST
@@ -126,7 +127,7 @@ def test_transfers_count_in_the_zone_of_their_time(socket, tmp_path):
         Peer(client=trackers, limits=QUICK, agent=False, zone="b") as other,
         running_agent(tmp_path / "store", trackers, socket, labels_file=file) as agent,
     ):
-        ours, theirs = agent.peer.sources, other.sources
+        ours, theirs = parts_of(agent.peer).fetcher.sources, parts_of(other).fetcher.sources
 
         def there_and_back(name: str, sent: dict[str, int]) -> None:
             other.withdraw(store(trackers, other, agent, tmp_path / name))

@@ -11,6 +11,7 @@ from store_driver import PIECE
 from peer.fleet.agent.guard import TrackerGuard, note_holder
 from peer.fleet.store.store import ContentStore
 from tracker_raft.errors import LocalError, NoTracker, UnknownOperation, Unsupported
+from tracker_raft.fleet.client.agent_client import AgentClient
 from tracker_raft.protocol.files import Publish
 from tracker_raft.protocol.retention import Tag
 from tracker_raft.protocol.swarm import Join
@@ -25,7 +26,7 @@ def client():
 def store(tmp_path, client):
     """Of the agent ``b``, with room for two contents."""
     store = ContentStore(tmp_path / "store", limit_bytes=2 * PIECE)
-    client.report_agent("b", host="b", run=1)
+    AgentClient(client).report_agent("b", host="b", run=1)
     note_holder(store.directory, "b")
     store.guard_by(TrackerGuard(store.directory, client))
     return store
@@ -65,8 +66,10 @@ def test_without_trackers_nothing_is_evicted(store, client):
 
 def test_a_store_does_not_count_on_its_own_former_id(store, client):
     tagged = add_tagged(store, client)
-    client.report_copies("b", client.held_copies("b").revision, [tagged], [], 0, b"")
-    client.report_agent("renamed", host="renamed", run=1)
+    AgentClient(client).report_copies(
+        "b", AgentClient(client).held_copies("b").revision, [tagged], [], 0, b""
+    )
+    AgentClient(client).report_agent("renamed", host="renamed", run=1)
     note_holder(store.directory, "renamed")
     assert TrackerGuard(store.directory, client).release([tagged]) == {tagged}
 
@@ -78,7 +81,7 @@ def test_before_version_4_the_lowest_agent_keeps_it(store, client, other, is_age
     tagged = add_tagged(store, client)
     client.call(Join(other, "127.0.0.1:1", tagged, complete=True))
     if is_agent:
-        client.report_agent(other, host=other)
+        AgentClient(client).report_agent(other, host=other)
     add(store), add(store)
     assert (tagged in stored(store)) == stays
 

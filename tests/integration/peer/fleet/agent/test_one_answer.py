@@ -13,6 +13,7 @@ from signing_team import Team
 from waiting import LIMIT_S, wait_until
 
 import peer
+from peer.fetching_peer import parts_of
 from peer.files.source.scan import scan
 from peer.fleet.agent.guard import note_holder
 from peer.fleet.agent.paths import PlacedPaths
@@ -29,6 +30,7 @@ from peer.following import blocking, name_lookups
 from peer.following.options import FollowOptions
 from peer.tasks import Cancel
 from tracker_raft.errors import NotFound, NotTrusted, Unavailable
+from tracker_raft.fleet.client.agent_client import AgentClient
 from tracker_raft.fleet.protocol.copies import ready_mark
 from tracker_raft.fleet.protocol.turns import TurnStep
 from tracker_raft.support.system.inotify import Inotify
@@ -43,7 +45,7 @@ class Waiting:
     def __init__(self, site, reference=TAG, first=ONE, second=TWO):
         self.site, self.reference = site, reference
         self.job = site.ends.enter_context(peer.Peer(agent=site.socket))
-        self.paths = PlacedPaths(site.store, self.job.host.cluster)
+        self.paths = PlacedPaths(site.store, parts_of(self.job).host.cluster)
         self.paths.limit([reference])
         self.one = self._release(first)
         self.paths.switch(reference, self.one)
@@ -125,20 +127,20 @@ def test_a_job_that_bypasses_the_agent_gets_the_same(host):
 
 
 def report_agent(host, peer_id, lease_s=3600):
-    host.site.trackers.report_agent(peer_id, host=peer_id, lease_s=lease_s, run=1)
+    AgentClient(host.site.trackers).report_agent(peer_id, host=peer_id, lease_s=lease_s, run=1)
 
 
 def another_host_tries_the_second_version(host, result):
     trackers, about = host.site.trackers, ("other", 1, TAG, 2, host.two.content)
     report_agent(host, "other")
-    assert trackers.report_turn(*about, TurnStep.ASK, runs=1).granted
-    trackers.report_turn(*about, result, runs=2 if result is TurnStep.DONE else 1)
+    assert AgentClient(trackers).report_turn(*about, TurnStep.ASK, runs=1).granted
+    AgentClient(trackers).report_turn(*about, result, runs=2 if result is TurnStep.DONE else 1)
 
 
 def test_the_link_of_an_ended_agent_lapses_with_the_placement(host):
     host.site.trackers.unplace(TAG)
     assert host.get() == (b"second", None)
-    assert host.job.host.linked(TAG) is None  # as followers and gateways ask
+    assert parts_of(host.job).host.linked(TAG) is None  # as followers and gateways ask
     assert host.get(offline=True) == (b"one", 2)
 
 
@@ -154,8 +156,8 @@ def test_the_link_outlasts_a_restart_and_lapses_when_the_agent_stays_away(host, 
     report_agent(host, "own", lease_s=1)
     trackers.skip(RESTART_S - 60)
     another_host_tries_the_second_version(host, TurnStep.DONE)
-    revision, mark = trackers.held_copies("other").revision, ready_mark(TAG, host.two)
-    trackers.report_copies("other", revision, [host.two.content], [], 0, mark)
+    revision, mark = AgentClient(trackers).held_copies("other").revision, ready_mark(TAG, host.two)
+    AgentClient(trackers).report_copies("other", revision, [host.two.content], [], 0, mark)
     assert trackers.rollout(TAG).last_good == 2
     assert host.get() == (b"one", 2)
     trackers.skip(60)
@@ -189,10 +191,10 @@ def test_the_given_signer_is_checked_for_the_version_of_the_link(tmp_path, monke
         team, name = Team(tmp_path, monkeypatch, ends), "models/a@stable"
         monkeypatch.setenv("P2P_STATE_DIR", str(team.host.state))
         job = ends.enter_context(peer.Peer(client=team.host.client))
-        job.own_store(store := ContentStore(tmp_path / "store"))
+        parts_of(job).host.own = (store := ContentStore(tmp_path / "store"))
         team.ann.client.tag("models/a", "stable", team.ann.publish())
         one, history = job.resolve(name).record, LinkHistory(store.directory, DISK)
-        history.add(name, bindings_for(name, one, job.host.cluster())[-1:])
+        history.add(name, bindings_for(name, one, parts_of(job).host.cluster())[-1:])
         history.set_limited(name, True)
         (store.directory / "paths").mkdir()
         Links(store.directory / "paths", DISK).set(name, one.content)
@@ -242,7 +244,7 @@ def test_a_waiting_follower_notices_a_change_of_its_link(host, monkeypatch, chan
     )
     options = FollowOptions(TAG, host.site.directory / "followed")
     one = name_lookups.NameLookups(
-        host.job.fetcher, host.site.trackers, options, stop := Cancel(), print
+        parts_of(host.job).fetcher, host.site.trackers, options, stop := Cancel(), print
     )
     with closing(one), ThreadPoolExecutor() as pool, ExitStack() as ends:
         ends.callback(stop.set)

@@ -21,6 +21,7 @@ from peer_world import QUICK
 from waiting import LIMIT_S, bytes_at, wait_until
 
 from peer import Peer
+from peer.fetching_peer import parts_of
 from peer.fleet.agent import agent, copy_reports, labels_file, paths, signers, tending
 from peer.fleet.agent_socket.connection import LocalAgent
 from peer.fleet.store import watch
@@ -28,6 +29,7 @@ from peer.fleet.store.store import ContentStore
 from peer.gateways.http import worker_routes
 from peer.tasks import Cancel, Loop, Scope, path_watch
 from tracker_raft.errors import Forbidden, LocalError
+from tracker_raft.fleet.client.agent_client import AgentClient
 from tracker_raft.identity import signer_trust
 from tracker_raft.support.system import inotify
 from tracker_raft.support.system.bell import Bell
@@ -125,7 +127,7 @@ def test_each_damage_to_a_placed_path_is_repaired(running, placed, rest):
         lambda: remove_tree(running.agent.paths.directory),
         lambda: write_through_a_hard_link(file),
     ):
-        rest(running.peer.scope, "agent-paths", "store-watch")
+        rest(parts_of(running.peer).scope, "agent-paths", "store-watch")
         damage()
         wait_until(lambda: bytes_at(placed / "in/file") == b"right", "the path is repaired")
 
@@ -141,22 +143,22 @@ def test_what_another_process_does_to_the_store_is_served_and_reported(
     tmp_path, trackers, running, rest
 ):
     def state():
-        copies = trackers.held_copies(running.peer.id).contents
+        copies = AgentClient(trackers).held_copies(running.peer.id).contents
         return bool(trackers.peers(content).peers), content in copies
 
     wait_until(lambda: running.agent.agent.core.heartbeat.is_heard, "the agent is registered")
-    rest(running.peer.scope, "store-watch")
+    rest(parts_of(running.peer).scope, "store-watch")
     other = ContentStore(running.store.directory)
     other.sync(content := put(other, random_file(tmp_path / "a"), "a"))
     wait_until(lambda: state() == (True, True), "the copy counts")
-    rest(running.peer.scope, "store-watch")
+    rest(parts_of(running.peer).scope, "store-watch")
     other.remove(content)
     wait_until(lambda: state() == (False, False), "the copy is gone")
 
 
 def test_new_labels_are_reported(tmp_path, trackers, running, rest):
     for text in ("rack=2", "rack=3"):
-        rest(running.peer.scope, "agent-labels")
+        rest(parts_of(running.peer).scope, "agent-labels")
         (tmp_path / "labels").write_text(text)
         wait_until(lambda: any(text in o.labels for o in said_by_agents(trackers)), text)  # noqa: B023
 
@@ -191,7 +193,7 @@ def test_a_worker_hears_when_its_placement_ends_and_begins(trackers, running, pl
         return order
 
     monkeypatch.setattr("peer.fleet.agent.workers.GATHER_S", 0.0)
-    cancel, cluster = Cancel(), running.peer.host.cluster()
+    cancel, cluster = Cancel(), parts_of(running.peer).host.cluster()
     with ThreadPoolExecutor(1) as pool, ExitStack() as ends:
         orders = ends.enter_context(
             LocalAgent(running.socket).orders("team/m", cluster, {}, cancel)
@@ -220,7 +222,10 @@ def refuse(running):
         (lambda one: one.socket.unlink(), "has lost .*agent.sock"),
         (lambda one: shutil.rmtree(one.store.directory / "removed"), "has lost .*removed"),
         (lambda one: remove_tree(one.store.directory), "has lost .*store"),
-        (lambda one: one.peer.scope.child().spawn("http", int, lasting=True), "thread 'http'"),
+        (
+            lambda one: parts_of(one.peer).scope.child().spawn("http", int, lasting=True),
+            "thread 'http'",
+        ),
         (refuse, "refuse this agent"),
         (lambda one: one.agent.close(), "is closed"),
     ],

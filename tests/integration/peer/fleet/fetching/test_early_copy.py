@@ -16,6 +16,7 @@ from peer_world import QUICK, Gate
 from waiting import wait_until
 
 from peer import Cancelled, Peer
+from peer.fetching_peer import parts_of
 from peer.fleet.fetching import early_copy, through_agent
 from peer.fleet.store import copying
 from peer.fleet.store.store import ContentStore
@@ -122,7 +123,7 @@ def test_files_are_copied_before_the_last_one_arrives(hosts, tmp_path, monkeypat
     (giver, _, peer), cancel = hosts, threading.Event()
     files = {str(n): random.Random(n).randbytes(200_000) for n in range(30)}
     share(giver, tmp_path / "tree", files)
-    gate = Gate(1).hold(giver.sources.service.start().seeder)
+    gate = Gate(1).hold(parts_of(giver).fetcher.sources.service.start().seeder)
     with ThreadPoolExecutor(1) as pool:
         fetch = pool.submit(peer.fetch, "tree", tmp_path / "copy", cancel=cancel)
         try:

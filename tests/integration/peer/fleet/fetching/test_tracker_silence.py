@@ -10,6 +10,7 @@ from waiting import wait_until
 from peer import Peer
 from peer.fetching import resolver
 from peer.fetching.resolver import OUTAGE_PATIENCE_S, PATIENCE_S, RESERVE_S, SILENCE_S
+from peer.fetching_peer import parts_of
 from peer.fleet.agent_socket.location import silence_beside
 from peer.fleet.fetching import tracker_silence
 from peer.fleet.fetching.tracker_silence import UNASKED_MAX_S, UNASKED_MIN_S, TrackerSilence
@@ -50,7 +51,9 @@ class Outages:
         began_s = self.now_s
         limit = DownloadOptions(until_s=deadline_s and began_s + deadline_s)
         with Peer(agent=self.site.socket) as job:
-            found = job.fetcher.resolver.resolve(request.FetchRequest(name, limit, **options))
+            found = parts_of(job).fetcher.resolver.resolve(
+                request.FetchRequest(name, limit, **options)
+            )
         return found.record.version, self.now_s - began_s
 
 
@@ -145,11 +148,11 @@ def test_an_agent_notices_both_ends_of_a_silence(site, monkeypatch):
     heartbeat = site.start_agent().agent.core.heartbeat
     wait_until(lambda: heartbeat.is_heard, "it is registered")
     record = silence_beside(Path(site.socket))
-    TrackerSilence([Path(site.socket)], site.peer.host.cluster).note_unanswered(SILENCE_S)
+    TrackerSilence([Path(site.socket)], parts_of(site.peer).host.cluster).note_unanswered(SILENCE_S)
     wait_until(lambda: not record.exists(), "the agent has asked")
     site.trackers.away = True
     heartbeat.probe()
-    wait_until(site.peer.host.silent_s, "its own request counts")
+    wait_until(parts_of(site.peer).host.silent_s, "its own request counts")
     site.trackers.away = False
     wait_until(lambda: not record.exists(), "it has got an answer")
 

@@ -17,6 +17,7 @@ from peer.origins.oci.artifacts import FILEPATH, TITLE
 from peer.origins.pushing.urls import UrlPublication
 from tracker_raft.errors import BadRequest, Conflict, NotFound, TooLarge
 from tracker_raft.origins.protocol.operations import check_new_url
+from tracker_raft.origins.reading_client import OriginClient
 
 REPO = "team/model"
 FILES = {"config.json": b"{}", "sub/w.bin": random.Random(0).randbytes(1_500_000), "empty": b""}
@@ -73,7 +74,7 @@ def test_publishing_again_moves_only_a_binding_to_that_repository(world, registr
     publish(world, registry)
     second = registry.add_artifact(REPO, "v1", {"a": b"2"})
     assert publish(world, registry).created
-    assert world.client.origin(NAME).origin.url == at(registry, f"@{second.digest}")
+    assert OriginClient(world.client).origin(NAME).origin.url == at(registry, f"@{second.digest}")
     registry.add_artifact("other", "v1", FILES)
     with pytest.raises(Conflict):
         publish(world, registry, f"oci://{registry.host}/other:v1")
@@ -103,7 +104,7 @@ def test_only_a_digest_is_bound_without_access(world, registry):
 
 @pytest.mark.full
 def test_a_corrupt_layer_is_never_published(world, registry, tmp_path, monkeypatch):
-    claim_part = world.client.claim_part
+    claim_part = OriginClient(world.client).claim_part
 
     def without_the_wait(name, reader, **options):
         if options.get("lost"):
@@ -238,4 +239,4 @@ def test_an_artifact_that_no_host_could_read_becomes_no_origin(world, registry, 
     with pytest.raises(TooLarge, match=said):
         publish(world, registry)
     with pytest.raises(NotFound):
-        world.client.origin(NAME)
+        OriginClient(world.client).origin(NAME)

@@ -11,6 +11,7 @@ from peer.fleet.pushing.request import PushRequest
 from peer.origins import last_resort, rereading, spool
 from peer.origins.pushing.urls import UrlPublication
 from tracker_raft import Conflict, LocalError, P2PError
+from tracker_raft.fleet.client.agent_client import AgentClient
 
 DATA = random.Random(3).randbytes(1_200_000)
 
@@ -77,7 +78,7 @@ def test_an_origin_without_files_replaces_no_version(world):
 
 def test_the_publisher_signs_where_an_agent_is_a_reader(world, monkeypatch):
     assert publish(world).pushed is None
-    world.client.report_agent("a", host="a", run=1)
+    AgentClient(world.client).report_agent("a", host="a", run=1)
     readers = [replace(one, is_reader=True, draining=True) for one in world.client.agents()]
     monkeypatch.setattr(world.client, "agents", lambda: readers)
     assert publish(world).pushed.version == 1

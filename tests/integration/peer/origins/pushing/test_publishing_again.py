@@ -18,6 +18,7 @@ from peer.fleet.pushing.request import NotPushed, PushRequest
 from peer.fleet.pushing.restarts import takers
 from peer.origins import last_resort, spool
 from peer.origins.pushing.urls import UrlPublication
+from tracker_raft.client.swarm_client import SwarmClient
 from tracker_raft.errors import LocalError
 
 DATA, STABLE = b"weights", f"{NAME}@stable"
@@ -131,7 +132,9 @@ def test_a_seeder_that_only_the_trackers_list_is_no_copy(world, monkeypatch):
     share_and_leave(world)
     (other := world.peer()).listen()
     address = str(other.sources.service.local_address)
-    world.client.join("dead", address, world.client.lookup(NAME).content, complete=True)
+    SwarmClient(world.client).join(
+        "dead", address, world.client.lookup(NAME).content, complete=True
+    )
     assert publish(world).created
 
 

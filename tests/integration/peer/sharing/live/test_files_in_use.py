@@ -131,7 +131,7 @@ def test_an_array_that_is_filled_through_a_mapping_waits_like_any_open_file(live
     with (docs / "array").open("r+b") as file, mmap.mmap(file.fileno(), 0) as mapped:
         for page in range(6):
             mapped[page * STRIDE] = 1
-            live.watcher._sampled.append("array")  # nothing reports this write
+            live.watcher._policy.finder.sampled.append("array")  # nothing reports this write
             live.watcher._woken.set()
             assert len(live.run(10).versions) == 1
     assert live.run(15).has("array", (docs / "array").read_bytes())

@@ -16,6 +16,7 @@ from live_shares import append, hashes_of, overwrite
 from reports import all_reported
 
 from peer.content.manifest import parents_of
+from peer.fetching_peer import parts_of
 from peer.files.source import scan
 from peer.files.source.listing import walk
 from peer.files.source.selection import Selection
@@ -66,7 +67,7 @@ class Work:
             is_lost, self.loses_reply = self.loses_reply, False
             if not is_lost or self.dice.random() < 0.7:
                 published = publish(*arguments)
-                self.check(self.live.peer._service.contents[arguments[1].content].manifest)
+                self.check(parts_of(self.live.peer).service.contents[arguments[1].content].manifest)
             if is_lost:
                 raise OutcomeUnknown("lost")
             return published
@@ -88,7 +89,7 @@ class Work:
     def check(self, manifest):
         self.note()
         assert manifest.files or manifest.links, "the folder has vanished"
-        sources = self.live.peer._service.contents[manifest.id].scanned.sources
+        sources = parts_of(self.live.peer).service.contents[manifest.id].scanned.sources
         for file, source in zip(manifest.files, sources, strict=True):
             is_log = file.path.partition("/")[0] == "a" or file.path.endswith("report")
             is_part = is_log and not source.stamps

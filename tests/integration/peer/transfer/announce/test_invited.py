@@ -20,11 +20,13 @@ from peer_world import QUICK, Gate, no_source, small_pieces
 from waiting import LIMIT_S, wait_until
 
 from peer import Peer
+from peer.fetching_peer import parts_of
 from peer.progress import Progress
 from peer.transfer.announce.invited import CONNECTING_HOST_MAX
 from peer.transfer.download.giving_up import LISTEN
 from peer.transfer.protocol.messages import Have, Invited
 from peer.transfer.swarm import budget
+from tracker_raft.client.swarm_client import SwarmClient
 from tracker_raft.config import Address
 from tracker_raft.errors import NotFound
 from tracker_raft.protocol import wire
@@ -85,7 +87,7 @@ def test_a_peer_that_connects_for_anything_is_not_absent(
     with Peer(client=trackers, limits=QUICK) as other:
         other.share(tmp_path / "own", "own")
         other.fetch("n", tmp_path / "copy")
-        other.sources.pool.missed(record, time.monotonic(), time.monotonic())
+        parts_of(other).fetcher.sources.pool.missed(record, time.monotonic(), time.monotonic())
         assert absent(other, record)
         hidden.fetch("own", tmp_path / "taken")
         assert absent(other, record) == {}
@@ -95,7 +97,7 @@ def test_it_comes_again_when_the_connection_is_lost(
     trackers: InvitingClient, hidden: Peer, tmp_path: Path
 ) -> None:
     """Broken if one lost connection ends what no other peer can give."""
-    seeder = hidden._service.start().seeder
+    seeder = parts_of(hidden).service.start().seeder
     sessions, gate = seeder._sessions, Gate(runs=1).hold(seeder)
     cut = threading.Event()
 
@@ -134,7 +136,7 @@ def test_nothing_but_a_hello_is_sent_to_what_is_no_peer(
         listener = ends.enter_context(socket.create_server(("127.0.0.1", 0)))
         listener.settimeout(LIMIT_S)
         address = Address("127.0.0.1", listener.getsockname()[1])
-        trackers.invite(["hidden"], str(address), b"FLUSHALL\r\nQUIT\r\n")
+        SwarmClient(trackers).invite(["hidden"], str(address), b"FLUSHALL\r\nQUIT\r\n")
         connection = ends.enter_context(listener.accept()[0])
         connection.settimeout(LIMIT_S)
         decoder, heard = wire.FrameDecoder(65536), list[wire.Message]()
@@ -153,7 +155,7 @@ def test_few_connections_are_made_at_a_time(trackers: InvitingClient, hidden: Pe
     with socket.create_server(("127.0.0.1", 0), backlog=64) as listener:  # it answers nobody
         address = str(Address("127.0.0.1", listener.getsockname()[1]))
         for _ in range(5 * CONNECTING_HOST_MAX):
-            trackers.invite(["hidden"], address, bytes(16))
+            SwarmClient(trackers).invite(["hidden"], address, bytes(16))
         wait_until(lambda: not trackers.feeds["hidden"].told.unfinished_tasks, "all were looked at")
         names = [thread.name for thread in threading.enumerate()]
         assert names.count("peer-invited-connect") == CONNECTING_HOST_MAX
@@ -165,7 +167,7 @@ def test_nobody_comes_who_was_not_invited(trackers: InvitingClient, tmp_path: Pa
     with Peer(client=trackers) as sharing:
         shared = sharing.share(tmp_path / "f", "n")
         with Asker(shared.address) as asker:
-            seeder = sharing._service.start().seeder
+            seeder = parts_of(sharing).service.start().seeder
             seeder.accept_invited(
                 bytes(16), lambda peer, connection: pytest.fail(f"{peer} was taken in")
             )
@@ -179,6 +181,6 @@ def test_who_serves_nobody_is_told_what_would_help(
 ) -> None:
     """Broken if a fetch fails for want of a listening socket, and does not say so."""
     with Peer(client=trackers, limits=QUICK) as other, pytest.MonkeyPatch.context() as patch:
-        patch.setattr(type(other._service), "is_of_use", False)
+        patch.setattr(type(parts_of(other).service), "is_of_use", False)
         with no_source(re.escape(LISTEN)):
             other.fetch("n", tmp_path / "copy", stall_timeout_s=0.2)

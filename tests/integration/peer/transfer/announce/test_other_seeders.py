@@ -10,6 +10,7 @@ from waiting import LIMIT_S, wait_until
 from peer import Peer
 from peer.fetching.running_calls import PeerClosed
 from peer.transfer.announce import holders, other_seeders
+from tracker_raft.client.swarm_client import SwarmClient
 
 pytestmark = [pytest.mark.full, pytest.mark.tracker_cluster(nodes=1)]
 
@@ -28,7 +29,7 @@ def world(tracker_cluster, tmp_path):
         def listed(name, port):
             """List a holder with this user's key, whose lease nobody renews."""
             peer = name + one.id.removeprefix(one.id.partition(".")[0])
-            one.client.join(peer, f"127.0.0.1:{port}", shared.content, complete=True)
+            SwarmClient(one.client).join(peer, f"127.0.0.1:{port}", shared.content, complete=True)
             return peer
 
         def counts(copies, polls=None):
@@ -69,7 +70,7 @@ def test_a_holder_that_cannot_be_dialled_counts_once_it_has_renewed(world, monke
     assert not world.counts(1, polls=5)
 
     def renew(_):
-        world.one.client.renew(hidden)
+        SwarmClient(world.one.client).renew(hidden)
 
     assert world.one.wait_for_copies(world.shared.record, 1, stop=renew, deadline_s=LIMIT_S)
 

@@ -14,8 +14,10 @@ from peer_world import no_source
 from waiting import wait_until
 
 from peer import Peer
+from peer.fetching_peer import parts_of
 from peer.files.source import scan
 from peer.transfer.announce import publishing
+from tracker_raft.client.swarm_client import SwarmClient
 from tracker_raft.errors import BadRequest, Conflict, NotFound
 from tracker_raft.protocol.batches import BATCH_FILES_MAX
 
@@ -189,8 +191,8 @@ def test_who_withdraws_the_last_copy_is_told_so(tmp_path: Path) -> None:
             path.write_text("x" * (others + 1))
             shared = peer.share(path, on_withdrawn=reasons.append)
             if others:
-                trackers.join("other", "127.0.0.1:9", shared.content, complete=True)
-            peer._service.withdraw(shared.content, "it changed")
+                SwarmClient(trackers).join("other", "127.0.0.1:9", shared.content, complete=True)
+            parts_of(peer).service.withdraw(shared.content, "it changed")
     assert reasons == ["it changed; no other peer has a complete copy", "it changed"]
 
 

@@ -21,6 +21,7 @@ from peer_world import QUICK
 from waiting import wait_until
 
 from peer import Fetched, Peer
+from peer.fetching_peer import parts_of
 from peer.transfer.delta import parts, receiving, sending, xor_patch
 from peer.transfer.delta.base import Base
 from peer.transfer.delta.matching import AnchorIndex
@@ -197,7 +198,7 @@ def test_a_patch_is_made_once_and_passed_on(
 def sender(versions):
     """A seeder's deltas, and the arguments that ask it for the first two pieces of a step."""
     versions.publish(noise(2 * MB), stepped(noise(2 * MB)), keeps_old=True)
-    seeder = versions.publisher._service.start().seeder
+    seeder = parts_of(versions.publisher).service.start().seeder
     content = seeder.announcements.find(versions.shared.record.content)
     spans = content.manifest.pieces.spans(0, 2)
     requests = [(content, one, [parts.Part(0, one.length, one.offset)], b"old") for one in spans]
@@ -219,7 +220,7 @@ def test_bytes_that_are_out_of_step_get_the_other_kind_of_patch(versions, shifte
     old = noise(2**19)
     new = b"x" + old[: shifted_bytes - 1] + old[shifted_bytes:]
     versions.publish(old, new, keeps_old=True)
-    seeder = versions.publisher._service.start().seeder
+    seeder = parts_of(versions.publisher).service.start().seeder
     content = seeder.announcements.find(versions.shared.record.content)
     [span], base = content.manifest.pieces.spans(0, 1), Base.at(versions.directory / "v1")
     wanted = [parts.Part(0, span.length, 0)]
@@ -329,7 +330,7 @@ def test_the_cache_of_a_sender_is_bounded(
     monkeypatch.setattr(sending, "CACHE_BYTES_MAX", 20_000)
     versions.publish(noise(3 * MB), stepped(noise(3 * MB)), keeps_old=True)
     assert travelled(versions.update()) <= 0.03 * 3 * MB
-    cache = versions.publisher._service.start().seeder.deltas._cache
+    cache = parts_of(versions.publisher).service.start().seeder.deltas._cache
     assert 0 < sum(map(len, cache.values())) <= 20_000
 
 

@@ -25,6 +25,7 @@ from peer.transfer.swarm.known_peers import SILENT_TIMES, KnownPeers
 from peer.transfer.swarm.lending import Loan
 from peer.transfer.swarm.peer_selection import AnsweringFirst, Candidate, UcbSelection
 from peer.transfer.upload.seeder import Seeder
+from tracker_raft.client.swarm_client import SwarmClient
 from tracker_raft.errors import Busy
 from tracker_raft.protocol.records import PeerRecord
 
@@ -69,7 +70,7 @@ def test_two_hundred_silent_peers_hide_no_living_one(world: World) -> None:
     with ExitStack() as ends:
         for number in range(200):
             dead = ends.enter_context(socket.create_server(("127.0.0.1", 0)))
-            world.trackers.join(
+            SwarmClient(world.trackers).join(
                 f"dead-{number}", f"127.0.0.1:{dead.getsockname()[1]}", content, complete=True
             )
         limits = replace(QUICK, progress_timeout_s=3600.0)

@@ -27,6 +27,7 @@ from peer.transfer.upload import seeder as seeder_module
 from peer.transfer.upload.access import SHOWN_MAX
 from peer.transfer.upload.seeder import Seeder
 from peer.transfer.upload.send_queue import SendQueue
+from tracker_raft.client.swarm_client import SwarmClient
 from tracker_raft.errors import Busy
 from tracker_raft.identity.credentials import Credentials
 from tracker_raft.support.net.admission import Admission
@@ -88,7 +89,7 @@ def test_one_connection_carries_more_tickets_than_one_download_may_show(pair, ac
 def test_an_old_connection_needs_a_valid_ticket_again(pair, accepted, tmp_path, monkeypatch):
     bob = pair[1]
     bob.fetch("f", tmp_path / "first")
-    monkeypatch.setattr(bob.trackers.tickets, "of", lambda content: b"forged")
+    monkeypatch.setattr(SwarmClient(bob.trackers).tickets, "of", lambda content: b"forged")
     with no_source("not_found"):
         bob.fetch("f", tmp_path / "second", stall_timeout_s=0.01)
     assert len(accepted) == 1

@@ -26,6 +26,7 @@ from peer.transfer.download.errors import NoSource
 from peer.transfer.protocol import messages
 from peer.transfer.protocol.messages import GetManifest, GetPieces
 from peer.transfer.swarm.known_peers import FRUITLESS_MAX
+from tracker_raft.client.swarm_client import SwarmClient
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest, Busy, NotFound
 from tracker_raft.protocol import wire
@@ -98,7 +99,9 @@ def test_a_stalling_peer_costs_a_progress_deadline(
     path = world.random_file(60)
     content = world.seed(path, "z")
     honest = world.seeders["z"].address
-    world.trackers.leave("z", content)  # else it takes the requests over, deadline or not
+    SwarmClient(world.trackers).leave(
+        "z", content
+    )  # else it takes the requests over, deadline or not
     world.listen("a", content, manifest_alone(path))
     hurry_only(monkeypatch, lambda address: address != honest)
 
@@ -249,7 +252,7 @@ def test_a_busy_peer_is_asked_again(world: World) -> None:
     path = world.random_file(20)
     content = world.seed(path, "inner")
     inner = world.seeders["inner"].address
-    world.trackers.leave("inner", content)
+    SwarmClient(world.trackers).leave("inner", content)
     turned_away = []
 
     def busy_at_first(connection: socket.socket) -> None:
@@ -270,8 +273,10 @@ def test_a_peer_that_is_gone_is_no_trouble(world: World) -> None:
     with socket.create_server(("127.0.0.1", 0)) as listener:
         dead = Address("127.0.0.1", listener.getsockname()[1])
     world.announce("a", dead, content)
-    world.trackers.join("b", "no.such.host.invalid:1", content, complete=True)
-    world.trackers.join("c", f"{'x' * 64}.example:1", content, complete=True)  # no name
+    SwarmClient(world.trackers).join("b", "no.such.host.invalid:1", content, complete=True)
+    SwarmClient(world.trackers).join(
+        "c", f"{'x' * 64}.example:1", content, complete=True
+    )  # no name
     check(world.fetch(content), path)
 
 

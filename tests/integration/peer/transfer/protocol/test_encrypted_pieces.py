@@ -19,6 +19,7 @@ from peer_world import Gate, quota, small_pieces
 from waiting import LIMIT_S
 
 from peer import Peer
+from peer.fetching_peer import parts_of
 from peer.limits import PEER_PROTOCOL_VERSION
 from peer.progress import AgentProgress, Progress
 from peer.transfer.download import downloader
@@ -26,6 +27,7 @@ from peer.transfer.protocol.channel import Channel, TlsChannel
 from peer.transfer.protocol.connection import Lost, PeerConnection
 from peer.transfer.protocol.messages import Hello, encode_request, parse_reply
 from peer.transfer.protocol.tls import PeerTls
+from tracker_raft.client.swarm_client import SwarmClient
 from tracker_raft.config import Address
 from tracker_raft.errors import Forbidden
 from tracker_raft.identity.principal import AccessRole
@@ -111,7 +113,9 @@ def through(
         address = sharing.address
         assert address is not None
         with Middle(address, change, user) as middle:
-            cluster.trackers.join(sharing.id, str(middle.address), content, complete=True)
+            SwarmClient(cluster.trackers).join(
+                sharing.id, str(middle.address), content, complete=True
+            )
             with cluster.peer(cluster.user("bob")) as fetching:
                 fetched = fetching.fetch(copy.name, copy)
             return middle, fetched.banned
@@ -203,7 +207,7 @@ def test_peers_trade_over_encrypted_connections(cluster: CertifiedPeers, tmp_pat
         has_half = quota(8 * MIB)
         Gate(
             holds=lambda upload: has_half(upload) and not any(peer.bytes_served for peer in peers)
-        ).hold(sharing._service.start().seeder)
+        ).hold(parts_of(sharing).service.start().seeder)
         fetches = [
             pool.submit(peer.fetch, "traded", tmp_path / f"copy{number}", seed=True)
             for number, peer in enumerate(peers)

@@ -23,6 +23,7 @@ from tuning import tune
 from waiting import LIMIT_S, wait_until
 
 from peer import Peer
+from peer.fetching_peer import parts_of
 from peer.limits import PEER_PROTOCOL_VERSION
 from peer.transfer.protocol.channel import Channel
 from peer.transfer.protocol.connection import PeerConnection
@@ -30,6 +31,7 @@ from peer.transfer.protocol.messages import Hello, encode_request
 from peer.transfer.protocol.tls import PeerTls
 from peer.transfer.upload import bans
 from peer.transfer.upload.seeder import Seeder
+from tracker_raft.client.swarm_client import SwarmClient
 from tracker_raft.config import Address
 from tracker_raft.errors import Forbidden
 from tracker_raft.identity import authority, credentials
@@ -101,8 +103,10 @@ def test_strangers_are_passed_over(
             fetched = fetching.fetch("n", tmp_path / "copy")
         assert fetched.bytes_by_peer == ((sharing.id, 3 * MIB),)
         for peer in (nobody, foreign):
-            trackers.leave(peer.id)
-        wait_until(lambda: not sharing._service.start().seeder.connections, "all is counted")
+            SwarmClient(trackers).leave(peer.id)
+        wait_until(
+            lambda: not parts_of(sharing).service.start().seeder.connections, "all is counted"
+        )
         before = sharing.bytes_served
         for client, text in (
             (trackers, "serves only peers with a certificate of its cluster"),

@@ -15,6 +15,7 @@ from tuning import tune
 from waiting import LIMIT_S, wait_until
 
 from peer import Download, Progress
+from peer.fetching_peer import parts_of
 from peer.limits import PEER_PROTOCOL_VERSION
 from peer.transfer.download import downloader
 from peer.transfer.protocol.connection import PeerConnection
@@ -32,6 +33,7 @@ from peer.transfer.protocol.messages import (
 from peer.transfer.protocol.tls import PeerTls
 from peer.transfer.swarm import reach
 from peer.transfer.swarm.known_peers import KnownPeers
+from tracker_raft.client.swarm_client import SwarmClient
 from tracker_raft.config import Address
 from tracker_raft.identity.credentials import Credentials
 from tracker_raft.identity.principal import AccessRole
@@ -171,8 +173,8 @@ def test_a_seeder_has_time_to_learn_of_a_new_tracker(
     (tmp_path / "f").write_bytes(os.urandom(1000))
     with cluster.peer(cluster.user("ann")) as sharing, cluster.peer(cluster.user("bob")) as peer:
         sharing.share(tmp_path / "f", "n")
-        assert sharing.sources.tls is not None
-        tickets, refusals = sharing.sources.tls.tickets, itertools.count(1)
+        assert parts_of(sharing).fetcher.sources.tls is not None
+        tickets, refusals = parts_of(sharing).fetcher.sources.tls.tickets, itertools.count(1)
         learn, new = tickets.learn, cluster.authorities.credentials(AccessRole.TRACKER, "n2")
         monkeypatch.setattr(tickets, "learn", lambda *_, **__: None)
         cluster.office.signer = signer = TicketSigner(new)
@@ -198,8 +200,8 @@ def test_a_seeder_that_goes_on_refusing_the_ticket_is_given_up(
     (tmp_path / "f").write_bytes(os.urandom(1000))
     with cluster.peer(cluster.user("ann")) as sharing, cluster.peer(cluster.user("bob")) as peer:
         sharing.share(tmp_path / "f", "n")
-        assert sharing.sources.tls is not None
-        monkeypatch.setattr(sharing.sources.tls.tickets, "check", lambda *_: None)
+        assert parts_of(sharing).fetcher.sources.tls is not None
+        monkeypatch.setattr(parts_of(sharing).fetcher.sources.tls.tickets, "check", lambda *_: None)
         with no_source("5 times in a row"):
             peer.fetch("n", tmp_path / "copy")
 
@@ -230,7 +232,7 @@ def test_a_fetch_outlives_its_tickets_and_an_outage(
         cluster.peer(cluster.user("bob")) as fetching,
     ):
         content = sharing.share(tmp_path / "f", "n").record.content
-        seeder = sharing._service.start().seeder
+        seeder = parts_of(sharing).service.start().seeder
         gate = Gate().hold(seeder)
         seeder.on_left = lambda sent: left.append(cluster.now_s)
         assert fetching.sources.tls is not None
@@ -283,13 +285,13 @@ def test_nobody_answers_for_a_peer_of_another_key(cluster: CertifiedPeers, tmp_p
     with cluster.peer(cluster.user("ann")) as ann, cluster.peer(cluster.user("eve")) as eve:
         eve.share(tmp_path / "f", "f")
         shared = ann.share(tmp_path / "f", "f")
-        cluster.trackers.leave(eve.id)
+        SwarmClient(cluster.trackers).leave(eve.id)
         content = shared.record.content
-        cluster.trackers.join(ann.id, str(eve.address), content, complete=True)
+        SwarmClient(cluster.trackers).join(ann.id, str(eve.address), content, complete=True)
         with cluster.peer(cluster.user("bob")) as bob:
             with no_source("the address belongs to reader eve"):
                 bob.fetch("f", tmp_path / "copy", stall_timeout_s=0.2)
-            cluster.trackers.join(ann.id, str(ann.address), content, complete=True)
+            SwarmClient(cluster.trackers).join(ann.id, str(ann.address), content, complete=True)
             assert bob.fetch("f", tmp_path / "copy").bytes_by_peer == ((ann.id, 1000),)
 
 

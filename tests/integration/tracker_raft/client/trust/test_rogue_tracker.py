@@ -19,6 +19,7 @@ from rogue_tracker import RogueCluster
 from signer import Signer
 
 from peer import Peer, follow
+from peer.fetching_peer import parts_of
 from tracker_raft import FileRecord, NewFile, NotTrusted
 from tracker_raft.identity.credentials import KEY, Credentials, Trust, read
 from tracker_raft.identity.principal import AccessRole
@@ -182,8 +183,8 @@ def test_the_check_of_a_staged_version_records_nothing(scene: Scene) -> None:
     of_ann, of_bob = scene.share("first"), scene.share("second", publisher=1)
     with scene.peer(scene.zoe) as zoe:
         with pytest.raises(NotTrusted):
-            zoe.fetcher.resolver.check_staged(replace(of_bob, content=of_ann.content))
-        zoe.fetcher.resolver.check_staged(of_bob)
+            parts_of(zoe).fetcher.resolver.check_staged(replace(of_bob, content=of_ann.content))
+        parts_of(zoe).fetcher.resolver.check_staged(of_bob)
         zoe.verify(of_ann, NAME)  # a record of Bob's key or version would make this fail
 
 

@@ -15,6 +15,7 @@ from https_tracker import secure_tracker
 from patient import patient_client
 from waiting import wait_until
 
+from tracker_raft.fleet.client.agent_client import AgentClient
 from tracker_raft.fleet.protocol.turns import TurnStep
 from tracker_raft.identity.credentials import Trust
 from tracker_raft.identity.principal import AccessRole
@@ -38,12 +39,14 @@ def test_a_user_sees_only_the_rollouts_of_open_names(role, tmp_path):
         endpoints = tracker.identity.trackers()
         operator.create_namespace("secret")
         operator.close_namespace("secret")
-        operator.report_agent("a", host="a", run=1, lease_s=600)
+        AgentClient(operator).report_agent("a", host="a", run=1, lease_s=600)
         for name in ("open/m", "secret/m"):
             operator.publish(name, content=CONTENT, size=9, manifest_bytes=1, piece_bytes=1 << 19)
             operator.place(name, at_once=1)
-            operator.report_turn("a", 1, name, 1, CONTENT, TurnStep.ASK)
-        operator.report_turn("a", 1, "secret/m", 1, CONTENT, TurnStep.FAILED, "secret cause")
+            AgentClient(operator).report_turn("a", 1, name, 1, CONTENT, TurnStep.ASK)
+        AgentClient(operator).report_turn(
+            "a", 1, "secret/m", 1, CONTENT, TurnStep.FAILED, "secret cause"
+        )
         wait_until(lambda: "is halted" in operator.stats()["verdict"]["text"], "the halt")
         assert "halted" in {one["kind"] for one in operator.stats()["rollout_events"]}
 

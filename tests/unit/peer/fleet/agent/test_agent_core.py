@@ -9,7 +9,9 @@ from in_memory import tmp_path as tmp_path
 
 from peer.fleet.agent import ownership
 from peer.fleet.store.local.bindings import Bindings
+from tracker_raft.client.swarm_client import SwarmClient
 from tracker_raft.errors import LimitReached, LocalError, NoTracker
+from tracker_raft.fleet.client.agent_client import AgentClient
 from tracker_raft.fleet.protocol.agents import REPORTS_MAX
 from tracker_raft.support.system.own_files import open_own
 from tracker_raft.versions import NEWEST
@@ -66,7 +68,7 @@ def test_a_content_that_cannot_be_announced_fails(host):
     content = host.place("a", "v1")
     host.wait(2)
     assert "too many swarms" in host.state("a")[1]
-    assert content not in host.trackers.held_copies("p").contents
+    assert content not in AgentClient(host.trackers).held_copies("p").contents
     del host.trackers.refused["join_many"]
     host.wait(3)
     assert host.state("a")[0] == "has"
@@ -75,33 +77,33 @@ def test_a_content_that_cannot_be_announced_fails(host):
 def test_after_a_lost_lease_only_listed_contents_count(host):
     contents = {host.place(name, name) for name in "abc"}
     host.wait(2)
-    join = host.trackers.join_many
+    join = SwarmClient(host.trackers).join_many
 
     def join_once(peer, address, contents, **options):
         host.trackers.refused.pop("join_many", None)
         joined = join(peer, address, contents[:1], **options)
-        host.trackers.join_many = join
+        SwarmClient(host.trackers).join_many = join
         host.trackers.refused["join_many"] = NoTracker("none answered")
         return joined
 
-    host.trackers.away, host.trackers.join_many = True, join_once
+    host.trackers.away, SwarmClient(host.trackers).join_many = True, join_once
     host.wait(62)
     host.trackers.away = False
     host.wait(5)
     listed = {one for one in contents if host.trackers.peers(one).peers}
     assert len(listed) == 1
-    assert host.trackers.held_copies("p").contents == listed
+    assert AgentClient(host.trackers).held_copies("p").contents == listed
     host.wait(32)
     assert sorted(host.state(name)[0] for name in "abc") == ["failed", "failed", "has"]
     del host.trackers.refused["join_many"]
     host.wait(4)
-    assert host.trackers.held_copies("p").contents == contents
+    assert AgentClient(host.trackers).held_copies("p").contents == contents
 
 
 def test_a_join_does_not_hide_that_the_lease_was_lost(host):
     """Broken: after a restore of the trackers, a host serves only what it has fetched since."""
     host.lease.join(bytes(32), complete=True)
-    host.trackers.leave("p")
+    SwarmClient(host.trackers).leave("p")
     host.wait(2)
     host.lease.join(b"1" * 32, complete=True)
     host.wait(1)

@@ -12,7 +12,9 @@ from peer.fleet.agent.reconciler import SOURCELESS_S
 from peer.fleet.store.store import ContentStore
 from peer.following.version_choice import Course, Seen, next_course
 from peer.transfer.download.errors import Cancelled
+from tracker_raft.client.swarm_client import SwarmClient
 from tracker_raft.errors import LocalError, NotTrusted
+from tracker_raft.fleet.client.agent_client import AgentClient
 from tracker_raft.fleet.protocol.rollouts import ReportSwitch
 from tracker_raft.fleet.protocol.turns import SwitchState, TurnStep
 from tracker_raft.versions import RELEASES_SINCE
@@ -237,10 +239,12 @@ def test_a_slow_load_is_followed_by_the_newest_version(tmp_path):
 def ahead(host):
     """It runs v2, which is not good because another host lacks it. Its store has room for two."""
     host.is_slow, host.store.limit_bytes = False, 250
-    host.trackers.report_agent("q", host="q", lease_s=600, run=1)
-    host.trackers.join("q", "127.0.0.1:2", host.contents[1], complete=True, lease_s=600)
-    revision = host.trackers.held_copies("q").revision
-    host.trackers.report_copies("q", revision, [host.contents[1]], [], 0, b"")
+    AgentClient(host.trackers).report_agent("q", host="q", lease_s=600, run=1)
+    SwarmClient(host.trackers).join(
+        "q", "127.0.0.1:2", host.contents[1], complete=True, lease_s=600
+    )
+    revision = AgentClient(host.trackers).held_copies("q").revision
+    AgentClient(host.trackers).report_copies("q", revision, [host.contents[1]], [], 0, b"")
     host.push(2)
     assert (host.linked(), host.trackers.rollout("m").last_good) == (2, 1)
     return host

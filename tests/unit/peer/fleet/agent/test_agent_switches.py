@@ -10,6 +10,7 @@ from peer.fleet.store.disk import DISK
 from peer.fleet.store.local.bindings import Bindings
 from peer.fleet.store.local.journal import SWITCHES, Entry, Journal
 from tracker_raft.errors import LocalError
+from tracker_raft.fleet.client.agent_client import AgentClient
 from tracker_raft.fleet.protocol.turns import SwitchState, TurnStep
 
 
@@ -179,16 +180,16 @@ def test_a_halted_host_fetches_its_version_again_after_a_removal(host, has_faile
 
 
 def test_a_turn_that_arrives_after_its_lease_begins_nothing(host):
-    real = host.trackers.report_turn
+    real = AgentClient(host.trackers).report_turn
 
     def late(*given, **named):
-        del host.trackers.report_turn
+        del AgentClient(host.trackers).report_turn
         turn = real(*given, **named)
         host.trackers.away = True
         host.wait(70)
         return turn
 
-    host.trackers.report_turn = late
+    AgentClient(host.trackers).report_turn = late
     host.release("v2", at_once=1)
     assert (host.loaded, host.paths.current("m")) == ([1], host.first)
     host.trackers.away = False

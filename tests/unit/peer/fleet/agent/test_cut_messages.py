@@ -5,7 +5,7 @@ import pytest
 from peer.fleet.agent.reports import cut_message, failure_report
 from peer.origins.files import how_to_allow
 from peer.transfer.download.giving_up import NO_PEER
-from tracker_raft.fleet.client.calls.turns import _one_line
+from tracker_raft.fleet.client.agent_client import _one_line
 from tracker_raft.fleet.client.staying import Staying, way_to_make_room
 from tracker_raft.fleet.protocol.agents import MESSAGE_BYTES_MAX
 from tracker_raft.protocol.deletion_rules import Reason

@@ -35,7 +35,7 @@ def host(tmp_path):
             request.options.needs_pieces(found)
             return own.read_bytes() if own.exists() else None
 
-        peers = transfers.PeerTransfers(None, SimpleNamespace(fetch=download), store, unfinished)
+        peers = transfers.PeerTransfers(SimpleNamespace(fetch=download), store, unfinished)
         (job := ContentFetch(content, NAME, None)).cancel = Cancel()
         return peers.fetch(job, into, lambda _: True)
 

@@ -9,8 +9,8 @@ from fleet.store_copies import copy_to
 from machine_client import MachineClient
 
 from peer import Peer
+from peer.fetching_peer import parts_of
 from peer.fleet.store.store import ContentStore
-from peer.peer import agent_and_store_of, fetcher_of
 from peer.reading.reader import Reader
 
 
@@ -21,8 +21,8 @@ def test_a_file_that_somebody_wrote_to_is_not_read(tmp_path: Path) -> None:
     link = tmp_path / "link"
     copy_to(store, content, link, link=True)
     with Peer(client=MachineClient(), agent=False) as peer:
-        peer.own_store(store)
-        reader = Reader(fetcher_of(peer), agent_and_store_of(peer), peer.scope)
+        parts_of(peer).host.own = store
+        reader = Reader(parts_of(peer).fetcher, parts_of(peer).local, peer.scope)
         assert reader.stored(content, "") is not None
         link.chmod(0o600)
         link.write_bytes(b"mine")

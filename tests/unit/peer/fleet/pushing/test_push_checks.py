@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pytest
 
 from peer.files.source.listing import walk
-from peer.fleet.pushing import NotPushed, Push, PushRequest, checks, run
+from peer.fleet.pushing import NotPushed, Push, PushRequest, checks, clock, run
 from tracker_raft.errors import LocalError, NoTracker
 from tracker_raft.fleet.client.results import AgentRecord, Rollout, RolloutHost
 from tracker_raft.fleet.protocol.agents import AgentState
@@ -68,7 +68,7 @@ def test_a_change_while_hashing_names_its_cure(tmp_path, change):
 
 
 def test_a_late_tracker_delays_the_serving(tmp_path, monkeypatch):
-    monkeypatch.setattr(run, "RETRY_S", 0)
+    monkeypatch.setattr(clock, "RETRY_S", 0)
     (tmp_path / "a").write_text("a")
     push, errors = job(tmp_path), [NoTracker("late")] * 2
 

@@ -8,7 +8,7 @@ import pytest
 from fleet.played_fleet import Fleet
 
 from peer.fleet.pushing import PushRequest
-from peer.fleet.pushing.undoing import Undoing, check_cluster
+from peer.fleet.pushing.undoing import Undoing
 from tracker_raft import errors
 
 STABLE, CANARY = "m@stable", "m@canary"
@@ -103,11 +103,3 @@ def test_an_undo_that_fails_says_so_and_the_next_goes_on(fleet, error, said):
     undoing.undo_all([CANARY, STABLE], record)
     assert versions(fleet) == [2, 1]
     assert said in undoing.said[0] and "m@canary --undo --version 2" in undoing.said[0]
-
-
-def test_a_cluster_without_good_versions_is_refused_before_the_push():
-    with (
-        closing(Fleet(5)) as fleet,
-        pytest.raises(errors.Unsupported, match="nothing was published"),
-    ):
-        check_cluster(fleet)

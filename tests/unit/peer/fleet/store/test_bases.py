@@ -184,7 +184,7 @@ def test_an_agent_fetches_only_after_the_push_has_moved_its_files(tmp_path, monk
     with ThreadPoolExecutor() as pool:
         added = pool.submit(ContentStore(store.directory).bases.add, scanned, "m")
         assert copied.wait(LIMIT_S) and into.exists()
-        met_files = PeerTransfers(None, fetcher, store).fetch(fetch, into, lambda _: True)
+        met_files = PeerTransfers(fetcher, store).fetch(fetch, into, lambda _: True)
         may_move.set()
         assert added.result() and not met_files
     assert store.room_for(fetch.content, scanned.manifest) == 0

@@ -21,6 +21,7 @@ from peer.transfer.swarm.known_peers import KNOWN_PEERS_MAX, KnownPeers
 from peer.transfer.swarm.peer_selection import Candidate
 from peer.transfer.swarm.rates import Rate, run_bytes
 from peer.transfer.upload.slots import Slots
+from tracker_raft.client.swarm_client import SwarmClient
 from tracker_raft.protocol.records import PeerRecord
 
 NOW_S = 1000.0
@@ -161,7 +162,7 @@ def test_a_crowd_meets_different_peers_and_each_of_it_all() -> None:
     """Broken if everybody in a large swarm asks the same fifty peers, or never hears of some."""
     trackers, content = FakeClient(), b"c" * 32
     for number in range(200):
-        trackers.join(f"p{number}", "127.0.0.1:5", content)
+        SwarmClient(trackers).join(f"p{number}", "127.0.0.1:5", content)
     crowd = [PeerFinder(trackers, content, random_source=random.Random(seed)) for seed in range(40)]
     met = Counter(record.peer for finder in crowd for record in finder())
     assert len(met) > 190

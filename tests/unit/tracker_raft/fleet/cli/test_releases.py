@@ -10,11 +10,11 @@ from fleet.played_fleet import run, start
 from machine_driver import publish
 
 from peer.fleet.fetching.bad_releases import warn_of_bad_release
-from peer.fleet.pushing.undoing import check_cluster
 from peer.progress import Fetched
 from peer.transfer.download.options import DownloadOptions
 from peer.transfer.download.request import FetchRequest
 from tracker_raft import Conflict, errors
+from tracker_raft.fleet.client.agent_client import AgentClient
 
 __all__ = ["start"]
 BOTH = pytest.mark.parametrize("name", ["m@stable", "m"])
@@ -27,7 +27,7 @@ def halted(start, name="m@stable", version=7):
         fleet.roll_out(letter, name)
     fleet.release("3")
     fleet.switch("a", name, "no memory")
-    fleet.report_running("a", 1, name, 2)
+    AgentClient(fleet).report_running("a", 1, name, 2)
     return fleet
 
 
@@ -101,7 +101,6 @@ def test_a_publisher_needs_no_right_to_read_the_status(start, version):
     assert "no release of m@stable is recorded" in run("rollout", "m@stable", "--history").stderr
     fleet.roll_out("1")
     assert "no earlier good version" in run("rollout", "m@stable", "--undo").stderr
-    check_cluster(fleet)
 
 
 def test_a_fetch_warns_of_a_version_that_halted_or_was_undone(start, caplog):

@@ -9,6 +9,7 @@ from fleet.played_fleet import run, start
 from peer.fleet.pushing.decisions import Step, Waiting
 from tracker_raft import BadRequest, Presence, RolloutState
 from tracker_raft.fleet.client.absences import lost_servers
+from tracker_raft.fleet.client.agent_client import AgentClient
 from tracker_raft.fleet.client.drain_loops import DrainLoops
 from tracker_raft.fleet.client.results import SwitchFailure
 from tracker_raft.fleet.client.rollout_wait import START_S, Wait
@@ -50,8 +51,10 @@ def test_a_soak_that_would_be_ignored_places_nothing(start):
 
 
 def test_those_that_left_are_named_and_fail_nothing(fleet):
-    fleet.report_running("a", 1, NAME, 2, server=ABSENT)
-    fleet.report_running("b", 1, NAME, 2, server=ServerReport("serving", "web.py", "job.py"))
+    AgentClient(fleet).report_running("a", 1, NAME, 2, server=ABSENT)
+    AgentClient(fleet).report_running(
+        "b", 1, NAME, 2, server=ServerReport("serving", "web.py", "job.py")
+    )
     done = run("rollout", NAME, "--wait")
     assert done.exit_code == 0 and "web.py, job.py (left)" in done.stdout
     assert "no server runs on a (last: app.py)" in done.stderr and "job.py (on b)" in done.stderr
@@ -60,7 +63,7 @@ def test_those_that_left_are_named_and_fail_nothing(fleet):
 
 def test_a_release_without_servers_says_whom_it_awaits(fleet):
     for peer in "ab":
-        fleet.report_running(peer, 1, NAME, 2, server=ABSENT)
+        AgentClient(fleet).report_running(peer, 1, NAME, 2, server=ABSENT)
     fleet.release("3")
     assert "for a server to start on a, b" in run("rollout", NAME).stdout
     verdict = judge(replace(fleet.rollout(NAME), unproven=True))
@@ -73,7 +76,7 @@ def test_a_release_without_servers_says_whom_it_awaits(fleet):
 
 def test_only_a_server_that_a_release_has_killed_is_called_down(fleet):
     for peer in "ab":
-        fleet.report_running(peer, 1, NAME, 2, down=peer == "b", server=ABSENT)
+        AgentClient(fleet).report_running(peer, 1, NAME, 2, down=peer == "b", server=ABSENT)
     assert "server on b is down" in lost_servers(fleet.rollout(NAME))
 
 
@@ -81,7 +84,7 @@ def test_only_a_server_that_a_release_has_killed_is_called_down(fleet):
 @pytest.mark.parametrize("at_once", [None, 1])
 def test_a_crash_loop_fails_doctor_but_not_the_wait_for_its_fix(fleet, at_once, down):
     fleet.place(NAME, at_once=at_once)
-    fleet.report_running("a", 1, NAME, 2, down=down, server=ServerReport("crashing"))
+    AgentClient(fleet).report_running("a", 1, NAME, 2, down=down, server=ServerReport("crashing"))
     (found,) = check_rollouts(fleet)
     assert found.severity == "problem" and "--undo --version 2" in found.advice
     fleet.release("3")
@@ -91,7 +94,7 @@ def test_a_crash_loop_fails_doctor_but_not_the_wait_for_its_fix(fleet, at_once, 
 def test_a_drain_gives_up_on_an_agent_that_keeps_restarting(fleet):
     loops, seen = DrainLoops(fleet), []
     for number in range(2, 6):
-        fleet.report_agent("a", host="a", run=number)
+        AgentClient(fleet).report_agent("a", host="a", run=number)
         seen.append(loops.hosts(fleet.drain("a")))
     assert seen == [[], [], [], ["a"]]
 
@@ -101,7 +104,7 @@ def test_a_push_gives_up_on_an_agent_that_keeps_restarting(fleet):
     fleet.keep("m@v3", 2)
     waiting, steps = Waiting(fleet.copies("m@v3"), 0), []
     for number in range(2, 6):
-        fleet.report_agent("a", host="a", run=number)
+        AgentClient(fleet).report_agent("a", host="a", run=number)
         steps.append(waiting.next(fleet.copies("m@v3"), 0).step)
     assert steps == [Step.WAIT] * 3 + [Step.ABORT]
 

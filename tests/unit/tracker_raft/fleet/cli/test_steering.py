@@ -12,6 +12,7 @@ from machine_driver import content
 from peer.cli import names
 from peer.cli.dropped_versions import announcing_dropped
 from tracker_raft import Conflict
+from tracker_raft.fleet.client.agent_client import AgentClient
 
 __all__ = ["start"]
 
@@ -21,7 +22,7 @@ def test_undo_ends_a_halt_and_says_where_it_goes(start):
     fleet.roll_out("1")
     fleet.release("2")
     fleet.switch("a", "m@stable", "bad")
-    fleet.report_running("a", 1, "m@stable", 1)
+    AgentClient(fleet).report_running("a", 1, "m@stable", 1)
     done = run("rollout", "m@stable", "--undo", "--timeout", "1m", "--json")
     assert "did not complete. It goes back to the last good version, v1" in done.stderr
     result = json.loads(done.stdout)

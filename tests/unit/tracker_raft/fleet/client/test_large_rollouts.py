@@ -9,6 +9,7 @@ from machine_driver import publish
 
 from tracker_raft import RolloutFailed
 from tracker_raft.fleet.client import rollout_pages, waiting
+from tracker_raft.fleet.client.agent_client import AgentClient
 from tracker_raft.fleet.client.calls import placements
 from tracker_raft.fleet.protocol.assignment_changes import without_known
 from tracker_raft.fleet.protocol.placements import ReadRollout
@@ -122,11 +123,11 @@ def test_an_agent_is_sent_only_the_assignments_that_have_changed(monkeypatch):
         for name in "mno":
             client.driver.ok(publish(name, name))
             client.place(name)
-        client.assignments("a")
+        AgentClient(client).assignments("a")
         client.driver.ok(publish("o", "new", replace=True))
         client.unplace("m")
-        found = client.assignments("a")
+        found = AgentClient(client).assignments("a")
         assert [type(row) for row in sent[-1]["assignments"]] == [int, dict]
         assert [(one.name, one.record.version) for one in found.assignments] == [("n", 1), ("o", 2)]
-        assert client.assignments("a") == found
+        assert AgentClient(client).assignments("a") == found
         assert sent[-1]["assignments"] == [0, 1]

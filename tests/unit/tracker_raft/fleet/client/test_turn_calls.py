@@ -7,11 +7,9 @@ from types import SimpleNamespace
 import pytest
 from machine_driver import Driver, content, publish
 
-from tracker_raft import RolloutState, Switches, SwitchFailure, SwitchState
+from tracker_raft import RolloutState, Switches, SwitchFailure, SwitchState, TrackerClient
 from tracker_raft.errors import Unsupported
-from tracker_raft.fleet.client.calls.copies import CopyCalls
-from tracker_raft.fleet.client.calls.placements import PlacementCalls
-from tracker_raft.fleet.client.calls.turns import TurnCalls
+from tracker_raft.fleet.client.agent_client import AgentClient
 from tracker_raft.fleet.client.results import Turn
 from tracker_raft.fleet.client.shortfalls import Shortfall, shortfalls
 from tracker_raft.fleet.protocol.copies import ReportCopies
@@ -20,15 +18,16 @@ from tracker_raft.protocol import operation_list
 from tracker_raft.protocol.operation_list import READS
 
 
-class Client(PlacementCalls, TurnCalls, CopyCalls):
+class Client(TrackerClient):
     """``unknown``: the operations that its tracker does not know."""
 
     def __init__(self, version=5, unknown=()):
+        super().__init__(["127.0.0.1:1"], identity="none")
         self.driver, self.unknown = Driver(), unknown
         self.driver.raw(0, 0, 0, {"op": "raise_version", "version": version})
         self.driver.ok(publish("m", "1"))
         for peer in "ab":
-            self.report_agent(peer, host=f"host-{peer}", run=1)
+            AgentClient(self).report_agent(peer, host=f"host-{peer}", run=1)
 
     def call(self, operation, deadline_s=None):
         if operation.op in self.unknown:
@@ -38,7 +37,7 @@ class Client(PlacementCalls, TurnCalls, CopyCalls):
         return SimpleNamespace(body=body, endpoint="here")
 
     def say(self, peer, step, *message, **more):
-        return self.report_turn(peer, 1, "m", 1, content("1"), step, *message, **more)
+        return AgentClient(self).report_turn(peer, 1, "m", 1, content("1"), step, *message, **more)
 
 
 def test_a_halted_rollout_names_the_host_and_its_message():

@@ -9,6 +9,7 @@ from machine_driver import Driver, content, join, publish
 from signer import Signer
 
 from tracker_raft.errors import Damaged
+from tracker_raft.fleet.client.agent_client import AgentClient
 from tracker_raft.fleet.protocol.copies import ReadHeldCopies, RegisterAgent, ReportCopies
 from tracker_raft.fleet.protocol.placements import AddPlacement
 from tracker_raft.fleet.protocol.staging import CommitStage, Stage
@@ -204,6 +205,6 @@ def test_an_agent_looks_up_the_metadata_that_its_assignments_lack(monkeypatch):
     client.call(Publish("m", content("1"), 10, 100, 524288, meta="step=1"))
     client.call(RegisterAgent("a", "a"))
     client.call(AddPlacement("m"))
-    (assignment,) = client.assignments("a").assignments
+    (assignment,) = AgentClient(client).assignments("a").assignments
     assert assignment.record.meta == {"step": "1"}
     assert client.operations[-1] == Lookup("m@v1")
