@@ -11,6 +11,9 @@ from pathlib import Path
 
 import pytest
 
+from tracker_raft import TrackerClient
+from tracker_raft.client.core_client import CoreClient
+
 ROOT = Path(__file__).resolve().parent.parent
 SETTINGS = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))
 [CONTRACT] = [
@@ -114,6 +117,26 @@ def test_the_core_names_no_module_of_another_part_in_a_string():
     assert found == {
         "tracker_raft.testing.isolation",  # it looks into sys.modules, and imports nothing
     }
+
+
+def test_the_core_calls_no_method_that_another_part_adds_to_the_client():
+    """Broken: the core depends on the fleet through an object, which no import shows."""
+    added = {
+        name
+        for base in TrackerClient.__mro__
+        if is_inside(base.__module__, OTHER_PARTS)
+        for name, member in vars(base).items()
+        if callable(member) and not hasattr(CoreClient, name)
+    }
+    assert {"placements", "bind_origin"} <= added
+    found = {
+        f"{module} calls {ast.unparse(node)}"
+        for module in core_modules()
+        for node in syntax(module)
+        if isinstance(node, ast.Attribute) and node.attr in added
+        if re.search(r"(client|trackers?|operator)$", ast.unparse(node.value))
+    }
+    assert sorted(found) == []
 
 
 IMPORTS_EACH_FIRST = """

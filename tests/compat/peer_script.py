@@ -1,4 +1,5 @@
-"""One ``Peer`` that stays, for 0.6.0 and later. Its argument is the setting ``pieces``.
+"""One ``Peer`` that stays, for this release and the last one. Its argument is the setting
+``pieces``.
 
 Each line of input is a JSON list: an action and its arguments. A name's file is ``NAME.VERSION``.
 """

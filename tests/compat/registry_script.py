@@ -5,8 +5,8 @@ this release, ``sweep`` returns after a whole pass of the sweep, and ``retention
 the policy.
 
 From 0.3.0 on, ``copies NAME`` prints how many copies are wanted and held, and by whom. From 0.4.0
-on, ``stage NAME SOURCE`` stages the content of ``SOURCE`` and prints the lease, and ``commit
-NAME@vN LEASE`` commits it with the tag ``stable``.
+to 0.10.0, ``stage NAME SOURCE`` stages the content of ``SOURCE`` and prints the lease. In this
+release, ``commit NAME@vN LEASE`` commits it with the tag ``stable``.
 """
 
 import hashlib
@@ -95,11 +95,13 @@ def stage(client, name, source):
 
 
 def commit(client, versioned, lease):
-    from tracker_raft.client.calls.staging import Staged
+    from tracker_raft.fleet.client.staging_client import Staged, StagingClient
 
     file = client.copies(versioned, deadline_s=60).file
     staged = Staged(file, int(lease), ("stable",), 600, is_retry=False, created=True)
-    assert client.commit_stage(staged, deadline_s=60) is not None, "copies are missing"
+    assert StagingClient(client).commit_stage(staged, deadline_s=60) is not None, (
+        "copies are missing"
+    )
 
 
 ACTIONS = {

@@ -4,9 +4,8 @@ import pytest
 from releases import ROOT, Release
 
 from tracker_raft.errors import Unsupported
-from tracker_raft.fleet.server.requests import AgentRequests
 from tracker_raft.protocol.files import Remove
-from tracker_raft.server.requests import _check_fields_allowed
+from tracker_raft.server.requests import _too_early
 from tracker_raft.versions import NEWEST, Features
 
 RELEASED, BEFORE = "38bdd5b1", Features.conditions.since - 1
@@ -61,5 +60,4 @@ def test_conditions_are_refused_until_the_trackers_are_upgraded(tmp_path):
 
 
 def test_a_tracker_logs_no_content_id_that_older_replicas_would_ignore():
-    with pytest.raises(Unsupported):
-        _check_fields_allowed(Remove("n@v1", expected_content=bytes(32)), BEFORE, AgentRequests)
+    assert isinstance(_too_early(Remove("n@v1", expected_content=bytes(32)), BEFORE), Unsupported)

@@ -1,4 +1,4 @@
-"""Peers and agents of an older release and of this one exchange pieces. All are real processes.
+"""Peers and agents of the last release and of this one exchange pieces. All are real processes.
 
 Each side has its own key, so every content id needs a ticket. The processes stay for both versions,
 so they may reuse their connections.
@@ -13,15 +13,13 @@ from pathlib import Path
 
 import http_client
 import pytest
-from releases import PREVIOUS, RELEASES, ROOT, Release, newest_in_each_run
+from releases import PREVIOUS, RELEASES, ROOT, Release
 from waiting import succeeding
 
 from tracker_raft.versions import NEWEST, SOFTWARE
 
 pytestmark = [pytest.mark.full, pytest.mark.seconds(15)]
 
-WITHOUT_POOL = "8542967a"
-"""Release 0.6.0, the last one that needs a connection for each version."""
 SCRIPT = Path(__file__).with_name("peer_script.py")
 OTHER = {"old": "new", "new": "old"}
 NAMES = {side: [f"{side}-{letter}" for letter in "abc"] for side in OTHER}
@@ -47,22 +45,19 @@ def on_both(ask, request):
     return {side: reply.result() for side, reply in replies.items()}
 
 
-@pytest.fixture(params=newest_in_each_run((WITHOUT_POOL, PREVIOUS)))
-def commit(request):
-    return request.param
-
-
 @pytest.fixture
-def hosts(commit, trackers, tmp_path):
+def hosts(trackers, tmp_path):
     """A publisher of each release, with its files. ``trackers`` is the side that runs them."""
-    releases = {"old": Release.of(commit, tmp_path), "new": Release(ROOT, tmp_path)}
+    releases = {"old": Release.of(PREVIOUS, tmp_path), "new": Release(ROOT, tmp_path)}
     found = {
         side: Release(release.source, tmp_path / side, host=side)
         for side, release in releases.items()
     }
     operator = releases[trackers]
     with operator.cluster("data", trackers=1):
-        operator.wait_for_version(RELEASES[commit].cluster_version if trackers == "old" else NEWEST)
+        operator.wait_for_version(
+            RELEASES[PREVIOUS].cluster_version if trackers == "old" else NEWEST
+        )
         for side, host in found.items():
             host.home.mkdir()
             line = operator.run("invite", "--as", "publisher").split()[-1]
@@ -75,11 +70,14 @@ def hosts(commit, trackers, tmp_path):
 
 # With "auto", peers on one machine leave TLS after the handshake.
 @pytest.mark.parametrize(("trackers", "pieces"), [("old", "tls"), ("new", "tls"), ("new", "auto")])
-def test_peers_fetch_and_read_several_names_of_each_other_twice(commit, hosts, pieces):
+def test_peers_fetch_and_read_several_names_of_each_other_twice(hosts, pieces):
     with ExitStack() as running:
         ask = {side: running.enter_context(hosts[side].answering(SCRIPT, pieces)) for side in hosts}
         own = on_both(ask, lambda side: ["identify"])
-        assert (own["old"]["release"], own["new"]["release"]) == (RELEASES[commit].number, SOFTWARE)
+        assert (own["old"]["release"], own["new"]["release"]) == (
+            RELEASES[PREVIOUS].number,
+            SOFTWARE,
+        )
         for version in (1, 2):
             for side in hosts:
                 ask[side]("share", NAMES[side], version)

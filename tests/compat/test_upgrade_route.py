@@ -1,50 +1,33 @@
-"""The route of docs/upgrading.md: from any release straight to this one, in one rolling restart.
+"""The two routes of docs/upgrading.md: a rolling restart from the last release, and a stop of all
+trackers from any other.
 
-The old release creates the cluster. Its agent and its commands work at every stage, beside clients
-whose history is checked. All are real processes.
+The old release creates the cluster. In a rolling restart, its agent and its commands work at every
+stage, beside clients whose history is checked. All are real processes.
 """
 
 import json
 import re
-from contextlib import contextmanager, nullcontext
-from copy import replace
+from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 
 import pytest
 from patient_status import patient_status  # noqa: F401 a fixture
-from releases import DATA_OF, LIMIT_S, RELEASES, ROOT, Release, newest_in_each_run
+from releases import DATA_OF, LIMIT_S, PREVIOUS, RELEASES, ROOT, Release, newest_in_each_run
 from waiting import wait_until
 
 from tracker_raft import Cluster, TrackerClient, versions
 from tracker_raft.config import MachineLimits, SnapshotPolicy
-from tracker_raft.errors import UnknownOperation, Unsupported
 from tracker_raft.protocol.batches import NewFile
 from tracker_raft.protocol.files import Publish
 from tracker_raft.testing import Workload, judge, placeholder, replay
-from tracker_raft.testing.evidence import Observations
-from tracker_raft.testing.replay import CHANGES, SWARM
 
 pytestmark = [pytest.mark.full, pytest.mark.seconds(60)]
 
 SCRIPT = Path(__file__).with_name("registry_script.py")
-LAZY_RETENTION = "8542967a"
-"""Release 0.6.0. It keeps versions beyond a lowered retention, which cluster version 8 drops."""
 AGENT, TAGGED = ("agent", "--store", "store"), "m@stable"
 WAIT = "--wait", "--timeout", "60s"
 BATCH = [NewFile(f"batch/{name}", **placeholder(name)) for name in "ab"]
-
-
-def placed_by_the_watch(evidence: Observations) -> Observations:
-    """Before version 3, a tracker forgets where a write is in the log, so a repeated reply names a
-    later place. No watch shows swarms: they are left to the search for a linearization."""
-    ran = {(one.name, one.value, one.version): one.place for one in evidence.watched}
-    answers = [
-        one._replace(place=ran[one.written[1:]]) if one.operation in CHANGES else one
-        for one in evidence.answers
-        if one.operation not in SWARM
-    ]
-    return replace(evidence, answers=answers)
 
 
 class Upgrade:
@@ -86,24 +69,13 @@ class Upgrade:
         assert re.search(rf"receives a snapshot .* from {leader}", log.read_text()[before:])
 
     def deliver(self, release):
-        """Bring a new version to a host, in the best way that the old release has."""
+        """Bring a new version to a host."""
         self.delivered += 1
         (release.home / "weights").write_text(text := f"step {self.delivered}")
-        push = "push", "weights", "--name", "m", "--tag", "stable"
-        copy = release.home / "store" / "paths" / TAGGED
-        if self.version >= versions.TURNS_SINCE:
-            if self.delivered == 1:
-                release.run("place", TAGGED, "--at-once", 1)
-            release.run(*push, *WAIT)
-        elif self.version >= versions.COPIES_SINCE:
-            release.run(*push)
-            release.run("place", TAGGED)
-            release.run("rollout", TAGGED, *WAIT)
-        else:
-            copy = release.home / f"copy-{self.delivered}"
-            with release.serving("share", "weights", "--name", "m", "--replace"):
-                release.run("get", "m", "-o", copy)
-        assert copy.read_text() == text
+        if self.delivered == 1:
+            release.run("place", TAGGED, "--at-once", 1)
+        release.run("push", "weights", "--name", "m", "--tag", "stable", *WAIT)
+        assert (release.home / "store" / "paths" / TAGGED).read_text() == text
 
     @contextmanager
     def stage(self, *upgraded):
@@ -117,19 +89,17 @@ class Upgrade:
             self.deliver(self.old)
         assert load.failed == []
         evidence = load.evidence()
-        if self.version < versions.SESSIONS_GUARDED:
-            evidence = placed_by_the_watch(evidence)
         findings = judge(load.history, evidence, recovers_s=LIMIT_S)
         assert [one.found for one in findings if not one.kept] == []
         assert len({*evidence.replicas.values()}) == 1
 
         version = versions.NEWEST if upgraded == self.cluster.nodes else self.version
-        for node in self.cluster.status()["nodes"]:  # 0.1.0 reports neither number
+        for node in self.cluster.status()["nodes"]:
             number = versions.SOFTWARE if node["id"] in upgraded else self.released.number
-            assert (node["software"] or "0.1.0", node["cluster_version"] or 1) == (number, version)
+            assert (node["software"], node["cluster_version"]) == (number, version)
 
 
-@pytest.fixture(params=newest_in_each_run(DATA_OF))
+@pytest.fixture
 def upgrade(request, tmp_path, monkeypatch):
     old, released = Release.of(request.param, tmp_path), RELEASES[request.param]
     with old.cluster("data"), Cluster.attach(tmp_path / "data") as cluster:
@@ -140,24 +110,21 @@ def upgrade(request, tmp_path, monkeypatch):
             yield Upgrade(old, released, cluster, client)
 
 
-def test_one_rolling_restart_leads_from_a_release_to_this_one(upgrade, monkeypatch):
-    old, new, version = upgrade.old, upgrade.new, upgrade.version
-    has_retention, has_agents = version > 1, version > 2
-    agent = AGENT + (("--on-switch", "true") if version >= versions.TURNS_SINCE else ())
+def kept(release):
+    return json.loads(release.python(SCRIPT, "data", "read", "kept/"))
 
-    def kept(release):
-        return json.loads(release.python(SCRIPT, "data", "read", "kept/"))
 
+@pytest.mark.parametrize("upgrade", [PREVIOUS], indirect=True)
+def test_one_rolling_restart_leads_from_the_last_release_to_this_one(upgrade, monkeypatch):
+    old, new, agent = upgrade.old, upgrade.new, (*AGENT, "--on-switch", "true")
     old.python(SCRIPT, "data", "write", "kept")
-    if has_retention:
-        old.python(SCRIPT, "data", "retain", 1)
-        model = partial(replay.TrackerMachine, MachineLimits(versions_per_name_max=1))
-        monkeypatch.setattr(replay, "TrackerMachine", model)  # it judges the clients' answers
+    old.python(SCRIPT, "data", "retain", 1)
+    model = partial(replay.TrackerMachine, MachineLimits(versions_per_name_max=1))
+    monkeypatch.setattr(replay, "TrackerMachine", model)  # it judges the clients' answers
     written = kept(old)
     assert {"kept/three@v2", "kept/three@v3"} <= {*written}
-    assert ("kept/three@v1" in written) == (version < versions.OWN_RETENTION_SINCE)
 
-    with old.serving(*agent) if has_agents else nullcontext():
+    with old.serving(*agent):
         upgrade.deliver(old)
         upgrade.leave_behind("n1", leader="n2")
         with upgrade.stage("n1"):
@@ -165,10 +132,6 @@ def test_one_rolling_restart_leads_from_a_release_to_this_one(upgrade, monkeypat
         upgrade.leave_behind("n3", leader="n1")
         with upgrade.stage("n1"):
             upgrade.restart_from_a_snapshot("n3", old, leader="n1")
-        if version == 1:
-            too_early = "at version 1, 'publish_many' needs 2|'publish_many' is not known"
-            with pytest.raises((Unsupported, UnknownOperation), match=too_early):
-                upgrade.client.publish_many(BATCH)
         with upgrade.stage("n2"):
             upgrade.cluster.kill("n2")
             upgrade.restart("n2", new)
@@ -183,24 +146,29 @@ def test_one_rolling_restart_leads_from_a_release_to_this_one(upgrade, monkeypat
         upgrade.deliver(new)
     made = upgrade.client.publish_many(BATCH)
     assert [one.file.versioned for one in made] == ["batch/a@v1", "batch/b@v1"]
-    if has_retention:
-        new.python(SCRIPT, "data", "sweep")
+    new.python(SCRIPT, "data", "sweep")
     assert kept(new) == kept(old) == written
 
 
-@pytest.mark.extended
-@pytest.mark.seconds(20)
-@pytest.mark.parametrize("upgrade", [LAZY_RETENTION], indirect=True)
-def test_an_unfinished_upgrade_to_0_7_0_loses_nothing_if_that_tracker_goes_first(upgrade):
-    """If it goes last, the cluster passes through version 8, whose sweep drops versions."""
-    old, new = upgrade.old, upgrade.new
-    old.python(SCRIPT, "data", "write", "kept")
-    old.python(SCRIPT, "data", "retain", 1)
-    written = json.loads(old.python(SCRIPT, "data", "read"))
-    assert "kept/three@v1" in written
-    upgrade.restart("n1", Release.of("81779abf", old.home))
-    for node in ("n1", "n2", "n3"):
-        upgrade.restart(node, new)
-    new.wait_for_version(versions.NEWEST)
-    new.python(SCRIPT, "data", "sweep")
-    assert json.loads(new.python(SCRIPT, "data", "read")) == written
+@pytest.mark.parametrize("commit", newest_in_each_run(DATA_OF[:-1]))
+def test_a_stop_of_all_leads_from_an_older_release_to_this_one(commit, tmp_path):
+    """Version 8 would drop the versions beyond a lowered retention, so the cluster must skip it."""
+    old, new = Release.of(commit, tmp_path), Release(ROOT, tmp_path)
+    version = RELEASES[commit].cluster_version
+    with old.cluster("data"):
+        old.wait_for_version(version)
+        old.python(SCRIPT, "data", "write", "kept")
+        if version > 1:
+            old.python(SCRIPT, "data", "retain", 1)
+        written = kept(old)
+    assert ("kept/three@v1" in written) == (version < versions.OWN_RETENTION_SINCE)
+
+    (tmp_path / "weights").write_text("after the upgrade")
+    with new.cluster("data"):
+        new.wait_for_version(versions.NEWEST)
+        if version > 1:
+            new.python(SCRIPT, "data", "sweep")
+        assert kept(new) == written
+        with new.serving("share", "weights"):
+            new.run("get", "weights", "-o", "copy")
+    assert (tmp_path / "copy").read_text() == "after the upgrade"

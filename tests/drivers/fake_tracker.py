@@ -368,7 +368,13 @@ class FakeTracker:
     def _handle(self, line: Line, request: wire.Message) -> None:
         if request["op"] == "hello":
             features = "members", "wide_tags", "founding"
-            assert request == {"id": 0, "op": "hello", "protocol": 1, "release": SOFTWARE, "features": features}
+            assert request == {
+                "id": 0,
+                "op": "hello",
+                "protocol": 1,
+                "release": SOFTWARE,
+                "features": features,
+            }
             if self.hello is not None:
                 self.hello(line, request)
                 return
@@ -378,7 +384,7 @@ class FakeTracker:
                     "ok": {
                         "protocol": 1,
                         "release": SOFTWARE,
-"features": [],
+                        "features": [],
                         "node": "n1",
                         "cluster": "p2p",
                         "trackers": self.told,

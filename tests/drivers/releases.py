@@ -149,7 +149,7 @@ class Release:
         return self.python("-m", "peer", *arguments)
 
     @contextmanager
-    def serving(self, *arguments) -> Iterator[Path]:
+    def serving(self, *arguments, says="serving") -> Iterator[Path]:
         """A command that stays, from the moment it serves. Gives the file with its output."""
         earlier = len([*self.home.glob(f"{arguments[0]}-*.log")])
         log = self.home / f"{arguments[0]}-{earlier + 1}.log"
@@ -159,7 +159,7 @@ class Release:
         ):
             try:
                 wait_until(
-                    lambda: "serving" in log.read_text() or process.poll() is not None, "it serves"
+                    lambda: says in log.read_text() or process.poll() is not None, "it serves"
                 )
                 assert process.poll() is None, log.read_text()
                 if arguments[0] == "agent":

@@ -1,4 +1,4 @@
-"""During an upgrade, replicas of any release and of this one apply the same log alike."""
+"""During an upgrade, replicas of the last release and of this one apply the same log alike."""
 
 import json
 from contextlib import suppress
@@ -12,12 +12,11 @@ from msgspec.structs import asdict
 from releases import PREVIOUS, RELEASES, ROOT, Release
 from version_logs import SHORT, JobLog, ServerLog, UndoLog, copies, rising
 
-from tracker_raft.errors import BadRequest, Unsupported
-from tracker_raft.fleet.server.requests import AgentRequests
+from tracker_raft.errors import BadRequest
 from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.protocol.entries import operation_name, pack_entry, pack_operation, unpack_entry
 from tracker_raft.protocol.operation_list import parse, too_early
-from tracker_raft.server.requests import _check_fields_allowed
+from tracker_raft.server.requests import _too_early
 from tracker_raft.versions import OLDEST, RAISE_VERSION
 
 SCRIPT = Path(__file__).with_name("replay_script.py")
@@ -37,9 +36,7 @@ def is_proposed(body, version):
         return version > OLDEST
     if isinstance(body, dict):
         with suppress(BadRequest):
-            try:
-                _check_fields_allowed(parse(body), version, AgentRequests)
-            except Unsupported:
+            if _too_early(parse(body), version):
                 return False
     return not too_early(operation_name(body), version)
 
@@ -60,9 +57,8 @@ def entries_of(log, version):
 
 
 @pytest.mark.extended
-@pytest.mark.parametrize("commit", RELEASES)
-def test_each_entry_leaves_the_same_state_in_both_releases(commit, tmp_path):
-    version = RELEASES[commit].cluster_version
+def test_each_entry_leaves_the_same_state_in_both_releases(tmp_path):
+    version = RELEASES[PREVIOUS].cluster_version
     logs = {name: log for name, log in SHORT.items() if name.endswith(f"-at-{version}")}
     for name, (first, run) in SEEDED.items():
         if first <= version:
@@ -71,7 +67,7 @@ def test_each_entry_leaves_the_same_state_in_both_releases(commit, tmp_path):
     (tmp_path / "logs.json").write_text(json.dumps(saved))
     old, new = (
         json.loads(one.python(SCRIPT, "logs.json"))
-        for one in (Release.of(commit, tmp_path), Release(ROOT, tmp_path))
+        for one in (Release.of(PREVIOUS, tmp_path), Release(ROOT, tmp_path))
     )
     assert logs and [name for name in logs if old[name] != new[name]] == []
 

@@ -8,7 +8,7 @@ import pytest
 
 pytestmark = pytest.mark.full
 
-LIBRARIES = "asyncio cryptography fsspec h11 numpy psutil pysyncobj rich tomllib urllib3"
+LIBRARIES = "asyncio cryptography fsspec h11 numpy pathspec psutil pysyncobj rich tomllib urllib3"
 TESTING = "tracker_raft.testing tracker_raft.fleet.testing"
 TRACKER = f"""{TESTING} tracker_raft.admin.backup tracker_raft.node tracker_raft.raft
 tracker_raft.machine tracker_raft.fleet.machine tracker_raft.origins.machine
@@ -16,9 +16,8 @@ tracker_raft.server tracker_raft.fleet.server"""
 SERVICES = """peer.fleet.agent.reconciler peer.gateways peer.transfer.monitoring
 peer.fleet.pushing peer.origins.pushing"""
 PEER = "peer.content peer.peer peer.fleet.store peer.transfer peer.fleet.delta peer.origins"
-NO_FETCH = """peer.files.source.scan peer.files.source.listing peer.files.deliveries.keep_user_edits peer.following
-peer.tasks.path_watch peer.transfer.announce.publishing tracker_raft.origins
-tracker_raft.fleet.client.results tracker_raft.client.trust.signed_writes"""
+NO_FETCH = """peer.peer peer.following peer.reading peer.sharing.watcher tracker_raft.origins
+tracker_raft.fleet.client.results"""
 UNWANTED = {
     "get": f"{LIBRARIES} {TRACKER} {SERVICES} {NO_FETCH}",
     "ls": f"{LIBRARIES} {TRACKER} {SERVICES} peer.content tracker_raft.fleet.cli.rollout",

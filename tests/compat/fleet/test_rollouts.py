@@ -1,4 +1,4 @@
-"""Rollouts survive the upgrade from 0.4.0, and work in a mixed fleet. All are real processes."""
+"""Rollouts survive the upgrade from 0.4.0. All are real processes."""
 
 import json
 from contextlib import ExitStack, contextmanager
@@ -62,23 +62,6 @@ def rollout(release):
     return json.loads(release.run("rollout", TAGGED, "--json"))
 
 
-def release_in_turns(release, text):
-    """Returns the host that went first. The other one is queued until that command has ended."""
-    gate = release.home / "gate"
-    gate.touch()
-    push(release, text)
-
-    def first():
-        hosts = {one["switch"]: one["host"] for one in rollout(release)["hosts"]}
-        assert hosts.keys() == {"switching", "queued"}
-        return hosts["switching"]
-
-    host = succeeding(first)
-    gate.unlink()
-    release.run("rollout", TAGGED, *WAIT)
-    return host
-
-
 def halt(release, version):
     """Wait until the rollout of this version has halted, and its host has returned."""
 
@@ -97,11 +80,6 @@ def run_another_name(release):
     """Once both hosts run it, their agents have acted on all earlier assignments."""
     release.run("place", "later@stable")
     push(release, "later", *WAIT, name="later")
-
-
-def other_than(host):
-    (other,) = {*HOSTS} - {host}
-    return other
 
 
 def test_a_staged_push_a_halt_and_the_switch_journals_open_whole(old, new):
@@ -135,49 +113,3 @@ def test_a_staged_push_a_halt_and_the_switch_journals_open_whole(old, new):
     assert commands(new) == before
     for host in HOSTS:
         assert (new.home / host / "paths" / TAGGED).read_text() == "good"
-
-
-@pytest.mark.extended
-def test_released_agents_take_turns_halt_and_count_as_down(old, new):
-    with new.cluster("data", trackers=1):
-        new.wait_for_version(NEWEST)
-        with agents(old):
-            new.run("place", TAGGED, "--at-once", 1)
-            first = release_in_turns(new, "good")
-            assert commands(new) == [(first, 1), (other_than(first), 1)]
-
-            # The host that is down tries each later version first, so the other one stays up.
-            push(new, "broken")
-            down = halt(new, 2)["host"]
-            push(new, "broken again")
-            assert halt(new, 3)["host"] == down
-            assert release_in_turns(new, "repaired") == down
-            tried = [(down, version) for version in (2, 1, 3, 1, 4)]
-            assert commands(new)[2:] == [*tried, (other_than(down), 4)]
-
-
-@pytest.mark.extended
-def test_released_agents_run_no_command_for_a_preheat(old, new):
-    with new.cluster("data", trackers=1):
-        new.wait_for_version(NEWEST)
-        with agents(old):
-            push(new, "unreleased")
-            new.run("preheat", "m@v1")
-            new.run("rollout", "m@v1", *WAIT)
-            run_another_name(new)
-    assert commands(new, "m@v1") == []
-
-
-@pytest.mark.extended
-def test_agents_take_turns_and_halt_under_released_trackers(old, new):
-    with old.cluster("data", trackers=1), agents(new):
-        old.wait_for_version(RELEASED_VERSION)
-        old.run("place", TAGGED, "--at-once", 1)
-        first = release_in_turns(old, "good")
-        push(old, "broken")
-        halted = halt(old, 2)
-        assert halted["previous"] == 1
-        old.run("tag", "m@v1", "stable")
-        old.run("rollout", TAGGED, *WAIT)
-    failed = halted["host"]
-    assert commands(old) == [(first, 1), (other_than(first), 1), (failed, 2), (failed, 1)]

@@ -1,6 +1,7 @@
 """help() and repr() explain the public API, and show no secret."""
 
 import ast
+import asyncio
 import doctest
 import inspect
 import os
@@ -9,22 +10,23 @@ import re
 import subprocess
 import sys
 from contextlib import suppress
+from functools import partial
 from unittest import mock
 
 import pytest
+from click.testing import CliRunner
 from fleet.agent_world import running_agent, socket_directory
 from origins.registries import Registry
 from public_api import FUNCTIONS, METHODS, PACKAGES, parameters
-from tracker_raft.support.member_groups import members_of
 
 import peer
 import tracker_raft
 from peer.api.settings import PeerSettings
+from peer.cli.group import main
 from peer.fleet.agent.switching import Name
 from peer.transfer.protocol.messages import Invited, ShowTicket
 from tracker_raft import Address, BadRequest, Cluster, Reply, TrackerClient, testing
 from tracker_raft.client.invitations import Invitation
-from tracker_raft.client.swarm_client import SwarmClient
 from tracker_raft.fleet.switch_settings import NameCommand
 from tracker_raft.identity.authority import Authority
 from tracker_raft.identity.join_token import JoinToken
@@ -98,58 +100,50 @@ def test_help_and_dir_show_the_real_signatures():
         assert re.search(wanted, text, re.MULTILINE)
 
 
-GROUPED = {*filter(members_of, [*NAMES.values(), *(getattr(peer, one) for one in peer.__all__)])}
+CLIENTS_AND_PEERS = [TrackerClient, tracker_raft.AsyncTrackerClient, peer.Peer, peer.AsyncPeer]
 
 
-@pytest.mark.parametrize("cls", sorted(GROUPED, key=str), ids=lambda cls: cls.__name__)
-def test_each_public_member_is_in_one_group_or_internal(cls):
-    members = members_of(cls)
-    declared = [*members.internal, *(name for names in members.groups().values() for name in names)]
+def public_members(cls):
     annotated = (name for base in cls.__mro__ for name in inspect.get_annotations(base))
-    public = {name for name in (*dir(cls), *annotated) if not name.startswith("_")}
-    assert sorted(declared) == sorted(public)
-    documented = (name for name in public - {*members.internal} if hasattr(cls, name))
-    assert not [name for name in documented if getattr(cls, name).__doc__.startswith("Internal")]
+    return {name for name in (*dir(cls), *annotated) if not name.startswith("_")}
 
 
-@pytest.mark.parametrize(
-    ("cls", "shown", "hidden"),
-    [(TrackerClient, "keep", "report_agent"), (peer.Peer, "resolve", "locate")],
-)
-def test_help_leaves_out_internal_members_and_mocks_have_them(cls, shown, hidden):
-    text = pydoc.plain(pydoc.render_doc(cls))
-    assert f" {shown}(" in text
-    assert f" {hidden}(" not in text
-    assert hasattr(mock.Mock(spec=cls), hidden)
+@pytest.mark.parametrize("cls", CLIENTS_AND_PEERS)
+def test_the_docstring_lists_each_public_member_once(cls):
+    everyday, others = re.findall(r"::\n\n((?: .*\n)+)", inspect.getdoc(cls))[:2]
+    listed = re.findall(r"(?m)^ +(\w+)\(", everyday)
+    listed += re.findall(r"\w+", re.sub(r"(?m)^    \w[^:]*:", "", others))
+    assert sorted(listed) == sorted(public_members(cls))
 
 
-def test_the_first_lines_tell_invite_from_join_line():
-    for method, other in [
-        (TrackerClient.invite, "join_line"),
-        (TrackerClient.join_line, "TrackerNode.invite"),
-        (tracker_raft.TrackerNode.invite, "join_line"),
-    ]:
-        assert other in method.__doc__.splitlines()[0]
+@pytest.mark.parametrize("cls", CLIENTS_AND_PEERS)
+def test_an_editor_finds_the_code_of_each_call(cls):
+    for name in public_members(cls):
+        if inspect.isfunction(member := getattr(cls, name, None)):
+            assert f"def {name}(" in inspect.getsource(member)
+
+
+def test_a_client_has_no_name_that_only_seems_to_use_a_join_token():
+    assert not {"invite", "join"} & public_members(TrackerClient)
+    assert "TrackerNode.invite" in TrackerClient.join_line.__doc__
     assert '"tracker"' in TrackerClient.join_line.__doc__
 
 
 @pytest.mark.parametrize(
-    ("given", "named", "error"),
+    ("cls", "call"),
     [
-        ((), {}, TypeError),
-        (("publisher",), {}, tracker_raft.BadArgument),
-        (("tracker",), {"uses": 2}, tracker_raft.BadArgument),
-        ((), {"role": "reader"}, TypeError),
+        (tracker_raft.AsyncTrackerClient, "lookup"),
+        (peer.AsyncPeer, "fetch"),
+        (peer.AsyncPeer, "share"),
     ],
 )
-def test_a_client_that_invites_a_role_is_sent_to_join_line(given, named, error):
-    hint = r"call client\.join_line\(role\)$"
-    with TrackerClient([str(HERE)], identity="none") as client, pytest.raises(error, match=hint):
-        SwarmClient(client).invite(*given, **named)
-
-
-def test_the_types_of_agents_are_exported_but_not_listed():
-    assert tracker_raft.Assignment.__name__ in {*tracker_raft.__all__} - {*dir(tracker_raft)}
+@pytest.mark.parametrize(
+    "make", [lambda cls: mock.AsyncMock(spec=cls), partial(mock.create_autospec, instance=True)]
+)
+def test_the_calls_of_a_mock_can_be_awaited(cls, call, make):
+    method = getattr(make(cls), call)
+    method.return_value = "a result"
+    assert asyncio.run(method("a")) == "a result"
 
 
 def test_a_callback_may_return_a_value():
@@ -264,3 +258,17 @@ def test_no_error_repeats_a_misplaced_secret(call, text):
     with pytest.raises(BadRequest) as raised:
         call(text)
     assert MARK not in str(raised.value)
+
+
+@pytest.mark.parametrize("trust", ["", "trust=cluster@"])
+@pytest.mark.parametrize(
+    "words", ["get", "follow", "ls", "publish m --origin", "rm", "share . --name"]
+)
+def test_a_join_token_in_place_of_a_name_is_sent_to_join(words, trust):
+    token = f"p2p+join://{trust}{HERE}/{'a' * 43}/{MARK}"
+    done = CliRunner().invoke(main, [*words.split(), token, "--trackers", str(HERE)])
+    assert done.exit_code and "p2p-cluster join" in done.stderr and MARK not in done.stderr
+    with TrackerClient([str(HERE)], identity="none") as client:
+        with pytest.raises(BadRequest, match="join token") as raised:
+            client.lookup(token)
+        assert MARK not in str(raised.value)

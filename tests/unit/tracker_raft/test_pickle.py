@@ -138,18 +138,13 @@ VALUES: dict[str, Any] = {
     "AgentRecord": tracker_raft.AgentRecord(
         "p", "h", {"gpu": "a"}, 1, None, tracker_raft.AgentState.LIVE, 1.5
     ),
-    "Assignment": tracker_raft.Assignment("a@stable", FILE),
-    "Assignments": tracker_raft.Assignments("ab", (tracker_raft.Assignment("a", None),)),
     "OriginState": ORIGIN,
-    "OriginUpdate": tracker_raft.OriginUpdate(ORIGIN, ((1, ID),), 2, True, 3),
-    "PartClaim": tracker_raft.PartClaim(1, 2, 6.0, 0),
     "Placement": tracker_raft.Placement("a", "gpu=a", None, 1, 1.5),
     "Release": tracker_raft.Release(2, 1, tracker_raft.ReleaseState.HALTED, 5, "ann"),
     "Rollout": tracker_raft.Rollout("a", FILE, (), 1),
     "RolloutHost": tracker_raft.RolloutHost("p", "h", tracker_raft.RolloutState.FAILED),
     "SwitchFailure": tracker_raft.SwitchFailure("p", "h", "no", 1),
     "Switches": tracker_raft.Switches("a", 2, 1, 3, 1, 0, False),
-    "Turn": tracker_raft.Turn(True, tracker_raft.SwitchState.QUEUED, 2, ID),
     "NamespaceMember": tracker_raft.NamespaceMember(
         "ab" * 32, "ann", tracker_raft.NamespaceRole.OWNER
     ),

@@ -221,15 +221,6 @@ def test_another_protocol_version_everywhere_is_said_at_once() -> None:
         tracker.lookup("a")
 
 
-def test_a_refused_protocol_is_no_missing_feature():
-    with (
-        FakeTracker(hello=fake.refuse_hello("unsupported")) as one,
-        client(one) as tracker,
-        pytest.raises(Unsupported, match="as scripted"),
-    ):
-        supports(tracker, META_FEATURE)
-
-
 def test_learned_trackers_are_used_after_the_given_one_died() -> None:
     """Broken: a client given one address loses the cluster with that one tracker."""
     cluster = FakeCluster()
