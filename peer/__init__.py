@@ -21,7 +21,7 @@ To learn how it works, read these five files first:
 2. ``transfer/swarm/scheduler.py`` decides which piece to request from which peer.
 3. ``files/partials/piece_files.py`` verifies each piece, and then writes it.
 4. ``transfer/upload/seeder.py`` serves pieces to other peers.
-5. ``assembly.py`` puts a :class:`Peer` together.
+5. ``assembly/parts.py`` puts a :class:`Peer` together.
 
 Read the core in this order, from the lowest layer up:
 
@@ -34,10 +34,7 @@ Read the core in this order, from the lowest layer up:
 * :mod:`.sharing` publishes a shared path again after edits.
 * :mod:`.fetching` resolves a name and chooses where its bytes come from.
 * :mod:`.reading` reads verified parts of files for ``peer.open`` and the gateways.
-* :mod:`.peer` has :class:`Peer` and its methods, and :mod:`.fetching_peer` those that only fetch.
-  :mod:`.assembly` builds and closes its parts, :mod:`.opening` and :mod:`.subscribers` add two
-  more, and :mod:`.lifetime` replaces them after a fork. :mod:`.preloading` loads what a long run
-  needs.
+* :mod:`.peer` has :class:`Peer` and its methods. :mod:`.assembly` builds and closes its parts.
 * :mod:`.api` has :func:`share`, :func:`fetch` and the other functions. :mod:`.following` keeps a
   destination at the newest version.
 * :mod:`.async_peer` has :class:`AsyncPeer`, for asyncio.

@@ -6,8 +6,8 @@
         shared = peer.share("model.bin", name="models/a")     # served until the block ends
         peer.fetch("data/b", "b.bin")
 
-Its bases have the other calls: :mod:`peer.fetching_peer` those that fetch, and
-:mod:`peer.fleet.calls` those of a fleet. :mod:`peer.assembly` builds and closes its parts.
+Its bases have the other calls: :mod:`peer.assembly.fetching_peer` those that fetch, and
+:mod:`peer.fleet.calls` those of a fleet. :mod:`peer.assembly.parts` builds and closes its parts.
 """
 
 from __future__ import annotations
@@ -21,7 +21,9 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from peer import preloading
+from peer.assembly import preloading
+from peer.assembly.opening import opener_of
+from peer.assembly.subscribers import subscriber_for
 from peer.content.file_filter import pattern_for
 from peer.fetching.calls import content_of, ends_at_close, text_of
 from peer.fetching.folder_search import search
@@ -34,14 +36,12 @@ from peer.files.source.shareable import check_each
 from peer.fleet.calls import FleetCalls
 from peer.fleet.kept_names import KeptNames
 from peer.following.subscription import Following
-from peer.opening import opener_of
 from peer.progress import Fetched, Progress
 from peer.reading.file_object import SeekableFile
 from peer.sharing.live.policy import LivePolicy
 from peer.sharing.watched_share import Start
 from peer.sharing.watcher import Watcher
 from peer.sharing.whole_policy import WholePolicy
-from peer.subscribers import subscriber_for
 from peer.transfer.announce import sources
 from peer.transfer.announce.other_seeders import COPIES_POLL_S, await_copies
 from peer.transfer.announce.publishing import (

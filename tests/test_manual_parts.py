@@ -11,8 +11,6 @@ FLEET_TERMS = re.compile(
     r"|evict\w*|drain\w*|switch commands?|(?:a|the|its|each) store)\b",
     re.IGNORECASE,
 )
-IN_RELEASED_MESSAGES = "ci", "images", "kubernetes", "operations", "origins", "runbooks"
-"""The pages that errors, notes of the chart and alerts of released versions send people to."""
 
 
 def listed_under(part):
@@ -44,10 +42,3 @@ def test_each_part_has_its_folder():
     assert [page for page in listed_under("The library") if "/" in page] == []
     in_folder = {page.relative_to(DOCS).as_posix() for page in DOCS.glob("fleet/**/*.md")}
     assert {*listed_under("Fleets")} == in_folder
-
-
-@pytest.mark.parametrize("name", IN_RELEASED_MESSAGES)
-def test_released_messages_lead_to_a_page(name):
-    """Broken: an older program sends its user to a page that is gone."""
-    text = (DOCS / f"{name}.md").read_text(encoding="utf-8")
-    assert f"{name}.md" in listed_under("The library") or f"](fleet/{name}.md)" in text

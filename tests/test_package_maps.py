@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).resolve().parent.parent
-ENTRIES_MAX = {"tracker_raft": 19, "peer": 19}
+ENTRIES_MAX = {"tracker_raft": 19, "peer": 20}
 UNMAPPED_MAX = 5
 """A package with no more modules than this needs no map."""
 COLLECTIONS = {"support"}

@@ -19,7 +19,7 @@ from bench.harness.children import End
 from bench.harness.memory import WarmMemory
 from bench.rivals import torrents
 from bench.rivals.rqbit_ends import Tracker
-from peer.fetching_peer import parts_of
+from peer.assembly.fetching_peer import parts_of
 from tracker_raft.identity import authority, credentials
 from tracker_raft.identity.credentials import Trust
 from tracker_raft.identity.principal import AccessRole

@@ -8,8 +8,8 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Unpack
 
 from peer.api.settings import PeerSettings, with_peer_settings
+from peer.assembly.fetching_peer import FetchingPeer
 from peer.content.manifest import Manifest
-from peer.fetching_peer import FetchingPeer
 from peer.progress import Fetched, Progress
 from tracker_raft.client.references import Reference
 from tracker_raft.support.arguments import (

@@ -12,11 +12,11 @@ from typing import TYPE_CHECKING, Unpack
 
 import peer
 from peer.api.settings import PeerSettings, with_peer_settings
-from peer.assembly import PeerParts
-from peer.fetching_peer import parts_of
+from peer.assembly.fetching_peer import parts_of
+from peer.assembly.parts import PeerParts
+from peer.assembly.subscribers import subscriber_for
 from peer.peer import Peer
 from peer.progress import Fetched, Progress
-from peer.subscribers import subscriber_for
 from tracker_raft.client.references import Reference, reference_of
 from tracker_raft.protocol.meta import Meta
 from tracker_raft.support.arguments import (

@@ -7,7 +7,7 @@ import os
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any, TypedDict, cast
 
-from peer.fetching_peer import FetchingPeer
+from peer.assembly.fetching_peer import FetchingPeer
 from tracker_raft.client.base import AddressesOrCluster
 from tracker_raft.settings import Settings
 from tracker_raft.support.arguments import (

@@ -8,7 +8,8 @@ from typing import Any
 
 import click
 
-from peer import preloading
+from peer.assembly import preloading
+from peer.assembly.fetching_peer import parts_of
 from peer.cli.checks import checked
 from peer.cli.display import ProgressDisplay, load_bar, print_fetched
 from peer.cli.live_changes import LiveChanges
@@ -22,7 +23,6 @@ from peer.cli.options import (
     timeout_option,
 )
 from peer.cli.status_files import StatusFile, place_of
-from peer.fetching_peer import parts_of
 from peer.files.destination import NewerCopy
 from peer.following import blocking
 from peer.peer import Peer

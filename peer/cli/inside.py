@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
+from peer.assembly.fetching_peer import FetchingPeer, parts_of
 from peer.cli.path_hints import get_command
 from peer.fetching.folder_search import FoundFile, search
-from peer.fetching_peer import FetchingPeer, parts_of
 from peer.transfer.download.errors import NoSource
 from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.origins.client import OriginState

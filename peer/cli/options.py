@@ -8,7 +8,7 @@ from typing import Any, TypeVar
 
 import click
 
-from peer.fetching_peer import FetchingPeer
+from peer.assembly.fetching_peer import FetchingPeer
 from peer.limits import PeerLimits
 from peer.transfer.download.errors import NoSource
 from tracker_raft.cli.common import given_path

@@ -12,12 +12,12 @@ from unicodedata import normalize
 
 import click
 
+from peer.assembly.fetching_peer import FetchingPeer, parts_of
 from peer.cli.options import STANDARD_OUTPUT
 from peer.content.file_filter import pattern_for
 from peer.content.tree import FileTree
 from peer.fetching.folder_search import read_manifest
 from peer.fetching.inner_paths import ADVICE, inner_paths, readings
-from peer.fetching_peer import FetchingPeer, parts_of
 from peer.files.destination import is_vacant
 from tracker_raft.cli.common import ARGUMENTS
 from tracker_raft.cli.selection import cluster_meant, settings_given

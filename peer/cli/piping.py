@@ -14,10 +14,10 @@ from functools import partial
 
 import click
 
+from peer.assembly.fetching_peer import FetchingPeer, parts_of
 from peer.cli.display import ProgressDisplay
 from peer.cli.options import STANDARD_OUTPUT, naming_timeout
 from peer.cli.status_files import StatusFile
-from peer.fetching_peer import FetchingPeer, parts_of
 from peer.progress import Progress
 from peer.reading.streaming import Write, stream
 from peer.reading.window import INCOMPLETE

@@ -5,7 +5,7 @@ from __future__ import annotations
 import threading
 from contextlib import suppress
 
-from peer.fetching_peer import FetchingPeer, parts_of
+from peer.assembly.fetching_peer import FetchingPeer, parts_of
 from tracker_raft.client.unserved import unserved
 from tracker_raft.errors import LocalError, P2PError
 from tracker_raft.protocol.records import FileRecord

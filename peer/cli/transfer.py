@@ -9,6 +9,7 @@ from typing import Any
 
 import click
 
+from peer.assembly.fetching_peer import FetchingPeer, parts_of
 from peer.cli import status_files
 from peer.cli.checks import (
     check_name_or_id,
@@ -30,7 +31,6 @@ from peer.cli.options import (
 from peer.cli.served import ServedContents, warn_of_only_copies
 from peer.cli.status_files import StatusFile
 from peer.content.file_filter import PATTERNS_MAX, compile_patterns, patterns_of
-from peer.fetching_peer import FetchingPeer, parts_of
 from peer.progress import Progress
 from peer.transfer.download.downloader import Download
 from peer.transfer.download.options import DownloadOptions

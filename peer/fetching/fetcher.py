@@ -64,7 +64,7 @@ files."""
 _log = logging.getLogger(__name__)
 
 
-class BoundNames(Protocol):
+class BoundOrigins(Protocol):
     """The names that are bound to an origin, and have no version yet."""
 
     def is_bound(self, request: FetchRequest) -> bool:
@@ -84,7 +84,7 @@ class Fetcher:
     """Runs the fetches of one peer. Any thread may call the methods, which :class:`~peer.peer.Peer`
     documents."""
 
-    def __init__(self, resolver: Resolver, sources: Sources, bound_names: BoundNames) -> None:
+    def __init__(self, resolver: Resolver, sources: Sources, bound_names: BoundOrigins) -> None:
         self.bound_names = bound_names
         self.resolver, self.sources = resolver, sources
         self.destinations = Destinations(resolver, sources)

@@ -1,8 +1,8 @@
 """Defines what a fetch can use besides trackers and peers: the agent and the store of its host, and
 the origin of a name.
 
-:mod:`peer.assembly` passes in the objects. For a plain name on a host without an agent or a store,
-they answer None or False, and the fetch downloads from peers. Any thread may call them.
+:mod:`peer.assembly.parts` passes in the objects. For a plain name on a host without an agent or a
+store, they answer None or False, and the fetch downloads from peers. Any thread may call them.
 """
 
 from __future__ import annotations

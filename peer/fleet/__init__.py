@@ -18,4 +18,5 @@ From the lowest layer up:
 
 Agents and servers share :mod:`.loads`, which says which versions the servers of this process are
 loading. :mod:`.own_changes` says which look-ups this process has outdated by a push.
+:mod:`.kept_names` tells a watched share which names belong to the fleet.
 """

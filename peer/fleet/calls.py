@@ -9,8 +9,8 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, cast
 
+from peer.assembly.fetching_peer import FetchingPeer
 from peer.fetching.calls import content_of, ends_at_close, request_for
-from peer.fetching_peer import FetchingPeer
 from peer.fleet.fetching.locating import locate
 from peer.progress import Progress
 from peer.tasks import Cancel

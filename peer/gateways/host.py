@@ -22,7 +22,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, NoReturn, Self
 
-from peer.fetching_peer import parts_of
+from peer.assembly.fetching_peer import parts_of
 from peer.fleet.agent.agent import Agent
 from peer.fleet.agent.bound import BoundNames
 from peer.fleet.agent.origin_peer import OriginPeer

@@ -35,7 +35,6 @@ then takes part in reading it.
 * :mod:`lingering`: serves a complete content under the id of its draft.
 * :mod:`source`: what the fetches of a peer see of all this; :mod:`bound_names`: reads a name that
   has only an origin for them. These and :mod:`known` load no HTTP library.
-* :mod:`calls`: the methods that origins add to :class:`peer.Peer`.
 * :mod:`pushing`: publishes the files at a URL; :mod:`api` has its functions, and :mod:`cli` the
   command ``publish``. :mod:`cli_names` has what ``ls`` and ``rm`` do with bound names.
 """

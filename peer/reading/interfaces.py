@@ -1,7 +1,7 @@
 """Defines what reading can use besides peers: the agent and the store of its host.
 
-:mod:`peer.assembly` passes in the object. On a host that has neither, it answers None, and files
-come from peers. Any thread may call it.
+:mod:`peer.assembly.parts` passes in the object. On a host that has neither, it answers None, and
+files come from peers. Any thread may call it.
 """
 
 from __future__ import annotations

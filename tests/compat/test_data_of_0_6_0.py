@@ -41,8 +41,9 @@ print(json.dumps([fetched.path.read_text(), fetched.version, dict(fetched.meta)]
 """
 ORIGIN = """
 import json, sys, tracker_raft
+from tracker_raft.origins.reading_client import OriginClient
 with tracker_raft.TrackerClient(deadline_s=60) as client:
-    one = client.origin(sys.argv[1]).origin
+    one = OriginClient(client).origin(sys.argv[1]).origin
     print(json.dumps([one.url, one.sha256.hex(), one.readers, dict(one.meta)]))
 """
 FOLLOW = """

@@ -38,14 +38,17 @@ runpy.run_module("peer", run_name="__main__")
 LINEAGES = """
 import json
 from tracker_raft import TrackerClient
-from tracker_raft.protocol.commands import ReadLineage
+try:
+    from tracker_raft.fleet.protocol.jobs import ReadLineage
+except ImportError:  # the release that writes the data
+    from tracker_raft.protocol.commands import ReadLineage
 
 with TrackerClient() as client:
     print(json.dumps({one: client.call(ReadLineage(one, 2)).body for one in ("set", "undone")}))
 """
 FORGET_LISTING = """
 from tracker_raft import TrackerClient
-from tracker_raft.protocol.commands import KeepListing
+from tracker_raft.origins.protocol.operations import KeepListing
 
 with TrackerClient() as client:
     client.call(KeepListing("mirrored"))

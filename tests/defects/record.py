@@ -443,7 +443,7 @@ RECORD: dict[str, dict[str, Defect]] = {
             "2026-12-26",
             TRIAL,
             ByTest(
-                never(requests, "_needs_more_than"),
+                never(requests, "_too_early"),
                 "unit/tracker_raft/server/test_requests.py::"
                 "test_a_tracker_that_cannot_catch_up_logs_no_unsigned_write",
                 r"assert \(\[3, 2, 1\], ",

@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 
 from peer import Peer
-from peer.fetching_peer import parts_of
+from peer.assembly.fetching_peer import parts_of
 from tracker_raft.protocol.records import PeerRecord
 
 HOUR_S = 3600

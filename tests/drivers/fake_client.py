@@ -14,8 +14,9 @@ from tracker_raft.client.transport.call import Reply
 from tracker_raft.config import Address, ClientConfig
 from tracker_raft.errors import Conflict, NotFound, NoTracker, UnknownOperation
 from tracker_raft.fleet.protocol.releases import ReadReleases
+from tracker_raft.identity.known_founding import KnownFounding
 from tracker_raft.protocol.batches import NewFile
-from tracker_raft.protocol.fields import split_version
+from tracker_raft.protocol.fields import ContentId, split_version
 from tracker_raft.protocol.name_patterns import NamePattern
 from tracker_raft.protocol.operation import Level, Operation
 from tracker_raft.protocol.records import FileRecord, PeerRecord
@@ -34,6 +35,7 @@ class Published:
 class Swarm:
     peers: tuple[PeerRecord, ...]
     total: int
+    only_peer: str = ""
 
 
 class FakeClient(CoreClient):
@@ -45,6 +47,7 @@ class FakeClient(CoreClient):
     def __init__(self) -> None:
         self.config, self._clock = ClientConfig(), time.monotonic
         self._requester = SimpleNamespace(rotation=SimpleNamespace(addresses=(), is_open=False))
+        self._requester.founding = KnownFounding(None)
         self._requester.sibling = self._requester.ask = self.watch
         self._lock = threading.Lock()
         self.records: dict[str, list[FileRecord]] = {}
@@ -61,7 +64,7 @@ class FakeClient(CoreClient):
         if self.away:
             raise NoTracker("no tracker answered")
 
-    def call(self, operation: Operation, **_: Any) -> Reply:
+    def call(self, operation: Operation, *, deadline_s: Any = None, **_: Any) -> Reply:
         """Run the operations that a peer sends by itself. A test may replace their methods."""
         match op := operation:
             case Join():
@@ -72,7 +75,7 @@ class FakeClient(CoreClient):
                 granted = [self._joined_ms(op, content) for content in op.contents]
                 body = {"lease_ms": granted[-1], "joined": len(granted)}
             case Leave():
-                body = {"left": self.leave(op.peer, op.content)}
+                body = {"left": self.leave(op.peer, op.content, deadline_s=deadline_s)}
             case Renew():
                 body = {"lease_ms": round(1000 * self.renew(op.peer))}
             case ReadReleases():
@@ -107,7 +110,9 @@ class FakeClient(CoreClient):
                 return Published(versions[-1], False)
             if versions and not replace:
                 raise Conflict(f"name {name!r} is bound to other content")
-            record = FileRecord(name, len(versions) + 1, content, size, manifest_bytes, piece_bytes)
+            record = FileRecord(
+                name, len(versions) + 1, ContentId(content), size, manifest_bytes, piece_bytes
+            )
             versions.append(record)
             return Published(record, True)
 
@@ -237,6 +242,7 @@ class FakeClient(CoreClient):
         *,
         limit: int = 50,
         skip: int = 0,
+        zone: str = "",
         level: Level = Level.LOCAL,
         deadline_s: float | None = None,
     ) -> Swarm:

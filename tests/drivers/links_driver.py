@@ -17,6 +17,7 @@ from tracker_raft.config import MIB, Address, Member, NodeConfig, WireLimits
 from tracker_raft.protocol import wire
 from tracker_raft.raft.membership.known_identities import KnownIdentities
 from tracker_raft.raft.transport.links import TcpLinks
+from tracker_raft.versions import NEWEST, OLDEST, SOFTWARE
 
 LIMITS = WireLimits(hello_timeout_s=3600.0, link_frame_bytes_max=MIB)
 without_pings = patch("tracker_raft.raft.transport.links.PING_PERIOD_S", 3600.0)
@@ -118,5 +119,7 @@ def hello(node: str = "n2", **more: Any) -> dict[str, Any]:
         "boot": "b",
         "endpoint": "127.0.0.1:9",
         "probe": False,
+        "software": SOFTWARE,
+        "versions": (OLDEST, NEWEST),
         **more,
     }

@@ -10,8 +10,8 @@ from peer_world import QUICK, small_pieces
 from store_driver import PIECE
 
 from peer import Peer
+from peer.assembly.fetching_peer import parts_of
 from peer.fetching import live_versions
-from peer.fetching_peer import parts_of
 from peer.files import live_fetch
 from peer.files.source.changing_files import ChangingFiles
 from peer.files.source.exclusions import Exclusions

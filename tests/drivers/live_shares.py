@@ -10,7 +10,7 @@ from types import SimpleNamespace
 from reports import all_reported
 
 import peer
-from peer.fetching_peer import parts_of
+from peer.assembly.fetching_peer import parts_of
 from peer.sharing import change_finder, records, versions, watcher
 from peer.sharing.live import beginning, policy, reading
 from peer.tasks import directory_watch, path_events

@@ -18,6 +18,7 @@ from tracker_raft.client.transport.interruption import require_uninterrupted
 from tracker_raft.config import Address, ClientConfig, MachineLimits
 from tracker_raft.errors import NotFound, NoTracker, UnknownOperation, from_wire
 from tracker_raft.fleet.protocol.placements import AwaitAssignments
+from tracker_raft.identity.known_founding import KnownFounding
 from tracker_raft.protocol.entries import pack_entry, pack_operation
 from tracker_raft.protocol.operation import Level, Operation
 from tracker_raft.protocol.operation_list import WRITES
@@ -42,6 +43,7 @@ class MachineClient(TrackerClient):
         self._requester = SimpleNamespace(wait=self._poll, pause=time.sleep, note_fleet=int)
         self._requester.rotation = SimpleNamespace(is_open=False, addresses=(HERE,))
         self._requester.ask, self._requester.sibling = self._ask, self._sibling
+        self._requester.founding = KnownFounding(None)
         self._requester.silence_s, self._requester.unanswered_s = 1.0, math.inf
         self._lock = threading.Condition()
         self._away = False

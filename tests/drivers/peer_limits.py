@@ -18,7 +18,7 @@ from pathlib import Path
 from waiting import LIMIT_S
 
 from peer import Peer
-from peer.fetching_peer import parts_of
+from peer.assembly.fetching_peer import parts_of
 
 LIMITS = {
     "peer.reading.file": {"GRACE_S": LIMIT_S},

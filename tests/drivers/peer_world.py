@@ -177,7 +177,7 @@ def no_stall_before(condition: Callable[[Download], object]) -> Iterator[None]:
 def no_source(match: str) -> Iterator[pytest.ExceptionInfo[NoSource]]:
     """Expects :class:`NoSource` with this text, from a download that has time to find the cause."""
     with (
-        no_stall_before(lambda download: re.search(match, download._what_is_missing(0.0))),
+        no_stall_before(lambda download: re.search(match, download._shortage().explained(0.0))),
         pytest.raises(NoSource, match=match) as caught,
     ):
         yield caught

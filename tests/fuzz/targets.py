@@ -798,7 +798,6 @@ def _member_messages() -> list[bytes]:
     alone = configuration.bootstrap_configuration([("n1", "h:1")]).to_wire()
     others = [
         {"type": "forward", "batch": 1, "left_ms": 50, "ops": [row]},
-        {"type": "forwarded", "batch": 1, "replies": [[{"ok": {}}, [2, 0]]]},
         {"type": "answered", "batch": 1, "runs": [[2, [0], [{"ok": {}}]]]},
         {"type": "read", "number": 1},
         {"type": "read_at", "number": 1, "index": 1},

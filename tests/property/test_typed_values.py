@@ -16,7 +16,7 @@ from tracker_raft.protocol.fields import INTEGER_MAX, check_new_name
 from tracker_raft.settings import FILE_BYTES_MAX, PieceEncryption, Settings
 from tracker_raft.support import values
 from tracker_raft.support.output.escape import has_hidden, shown
-from tracker_raft.support.values import digest_of, labels_of, rate_of, seconds_of, size_of
+from tracker_raft.support.values import decoded, digest_of, labels_of, rate_of, seconds_of, size_of
 
 quick = settings(max_examples=60, derandomize=True, deadline=None)
 PERSIAN = "\u0645\u062f\u0644\u200c\u0647\u0627"
@@ -195,8 +195,16 @@ def test_a_cut_leaves_no_loose_joiner(text, most) -> None:
     assert not has_hidden(shown(text, most))
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-16-le", "utf-16-be"])
-@pytest.mark.parametrize("mark", ["", "\ufeff"])
+@pytest.mark.parametrize("encoding", ["utf-16-le", "utf-16-be", "utf-32", "latin-1"])
+def test_a_file_in_another_encoding_is_refused_with_the_cure(encoding) -> None:
+    with pytest.raises(BadRequest, match="save it as UTF-8"):
+        decoded('zone = "z\u00fcrich"'.encode(encoding))
+
+
+@pytest.mark.parametrize(
+    ("encoding", "mark"),
+    [("utf-8", ""), *((one, "\ufeff") for one in ("utf-8", "utf-16-le", "utf-16-be"))],
+)
 def test_a_settings_file_from_windows(tmp_path, encoding, mark) -> None:
     file = tmp_path / "p2p.toml"
     text = f'{mark}pieces = "TLS"\r\nzone = "zu\u0308rich"\r\nup = "100Mbit"\r\n'

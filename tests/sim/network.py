@@ -24,7 +24,7 @@ from tracker_raft.raft.membership.history import History
 from tracker_raft.raft.membership.identity import NOT_SAID, NodeHello
 from tracker_raft.raft.membership.members import AllowedNodes, TrustedNodes
 from tracker_raft.raft.membership.refusals import Refusal, lost_memory
-from tracker_raft.versions import OLDEST
+from tracker_raft.versions import SERVED
 
 FRAME_BYTES_MAX = 8 * 1024 * 1024
 REDIAL_S = (0.005, 0.2)
@@ -69,9 +69,8 @@ class Network:
         self.votes: dict[tuple[str, int], str] = {}
         """(storage id, term) of each vote that was sent, and whom it is for."""
         self.cluster = "sim"
-        self.version = OLDEST
-        """The newest cluster version that the nodes tell each other to support. As long as it is
-        the oldest, the cluster stays at it."""
+        self.version = SERVED
+        """The newest cluster version that the nodes tell each other to support."""
 
     def join(self, links: SimLinks) -> None:
         """A process started: it shows up, and the pairs dial."""

@@ -29,8 +29,6 @@ def is_ready(it: Scene, name: str) -> bool:
         [other for other in links.others if not links.linked(other)],
         leader=leader.node,
         leader_links=leader.links.connected,
-        met=(),
-        uptime_s=0.0,
     )
 
 

@@ -19,7 +19,7 @@ from peer_world import Gate
 from waiting import wait_until
 
 from peer import Peer
-from peer.fetching_peer import parts_of
+from peer.assembly.fetching_peer import parts_of
 from peer.files.destination import part_path
 from tracker_raft.cluster.local import Cluster
 

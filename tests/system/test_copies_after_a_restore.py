@@ -11,7 +11,7 @@ from restored_service import NAME, STABLE, RestoredService, text_at
 from waiting import LIMIT_S, wait_until
 
 from peer import Occupied
-from peer.fetching_peer import parts_of
+from peer.assembly.fetching_peer import parts_of
 from tracker_raft import NotTrusted, restore
 
 pytestmark = pytest.mark.full

@@ -16,10 +16,14 @@ Modules, in reading order
 1. :mod:`.tracker_client` has the class that programs use, and :mod:`.results` what it returns.
    :mod:`.page_results` has the only results that a fetch needs: pages of files and of peers.
    :mod:`.tracker_status` has the keys of a status, and :mod:`.async_client` the class for asyncio.
-2. :mod:`.calls` has its methods, grouped by subject. :mod:`.other_calls` loads most subjects at
-   their first use. :mod:`.decoding` turns their replies into results.
+2. :mod:`.calls` has its methods, grouped by subject, on top of the connection in :mod:`.base`.
+   :mod:`.decoding` turns their replies into results. :mod:`.core_client` has only the calls that a
+   peer needs.
 3. :mod:`.transport` brings a call to a live tracker.
 4. :mod:`.trust` signs writes, verifies who signed a name, and renews the client's certificate.
+
+Only peers use :mod:`.swarm_client`, to announce what they serve, and :mod:`.invitations`, to reach
+a peer behind a router.
 
 The other modules judge replies and arguments for those methods and for commands:
 

@@ -34,6 +34,7 @@ LIBRARIES: Final = (
     "cryptography",
     "h11",
     "msgpack",
+    "msgspec",
     "numpy",
     "pathspec",
     "platformdirs",

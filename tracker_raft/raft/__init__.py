@@ -4,7 +4,7 @@ The library PySyncObj provides the core of the algorithm: terms, votes and the r
 entries. This package drives it by hand, and adds a durable log, connections, pre-votes, snapshots,
 changes of members and linearizable reads.
 
-* A write is committed in :meth:`.engine.fast_path.LogMotion.move_log`, once a majority has its
+* A write is committed in :meth:`.engine.replication.Replication.move_log`, once a majority has its
   entry on disk. The library's tick does the same in a full step.
 * A leader is elected in ``election/``. :meth:`.election.policy.Elections.step` decides when to
   campaign and which candidate may have a vote. :meth:`.election.driver.ElectionDriver.step` carries

@@ -37,7 +37,7 @@ A host fetches:
   :mod:`starved` passes a partial, or its equal pieces, on to the name's next version.
 * :mod:`previous` chooses the stored version from which a fetch takes deltas.
 * :mod:`bound` reads bound names, :mod:`placed_jobs` retries such reads, and :mod:`drafts` takes
-  their results into the store.
+  their results into the store. :mod:`origin_peer` has the calls for them.
 * :mod:`serving` serves the store to other hosts.
 * :mod:`guard` asks the trackers before the store evicts a copy.
 * :mod:`dropped` frees the versions that retention has dropped.

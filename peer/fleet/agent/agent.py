@@ -12,9 +12,9 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Final, NoReturn, Self
 
-from peer import preloading
-from peer.assembly import PeerParts
-from peer.fetching_peer import FetchingPeer, parts_of
+from peer.assembly import preloading
+from peer.assembly.fetching_peer import FetchingPeer, parts_of
+from peer.assembly.parts import PeerParts
 from peer.fleet.agent.core import AgentCore
 from peer.fleet.agent.drafts import UnfinishedReads
 from peer.fleet.agent.dropped import DroppedVersions

@@ -6,7 +6,7 @@ import os
 import threading
 from collections.abc import Callable
 
-from peer.assembly import PeerParts
+from peer.assembly.parts import PeerParts
 from peer.content.manifest import Manifest
 from peer.fetching.calls import ends_at_close
 from peer.fetching.cancelling import cancellable

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import click
 
+from peer.assembly.fetching_peer import FetchingPeer, parts_of
 from peer.cli.checks import check_name_or_id, checked
 from peer.cli.display import ProgressDisplay, longest_wait_s
 from peer.cli.options import (
@@ -14,7 +15,6 @@ from peer.cli.options import (
     timeout_option,
 )
 from peer.fetching.calls import request_for
-from peer.fetching_peer import FetchingPeer, parts_of
 from peer.fleet.fetching.locating import locate
 from tracker_raft.cli.common import emit_json, json_option
 from tracker_raft.cli.selection import cluster_meant, trackers_option

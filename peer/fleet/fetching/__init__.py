@@ -9,7 +9,7 @@ host that has an agent or a store.
 * :mod:`.source` decides whether the agent or the store delivers a content or a file.
 * :mod:`.through_agent` replaces a download by a copy from the store, which the agent fills.
   :mod:`.early_copy` lets the copy of many files keep pace with the agent.
-* :mod:`.stored_path` finds the path of a version in the store.
+* :mod:`.stored_path` finds the path of a version in the store, and :mod:`.locating` the version.
 * A program that reads one file in place gets it from the store (:mod:`.stored_file`), or from the
   agent while it arrives (:mod:`.agent_file`).
 * :mod:`.keeping` stores the files that an agent has read on demand.

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import BinaryIO
 
-from peer.fetching_peer import FetchingPeer, parts_of
-from peer.opening import opener_of
+from peer.assembly.fetching_peer import FetchingPeer, parts_of
+from peer.assembly.opening import opener_of
 from tracker_raft.client.tracker_client import TrackerClient
 
 

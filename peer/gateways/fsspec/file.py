@@ -11,12 +11,12 @@ from typing import TYPE_CHECKING, Any, BinaryIO
 
 from fsspec.spec import AbstractBufferedFile
 
-from peer.fetching_peer import parts_of
+from peer.assembly.fetching_peer import parts_of
+from peer.assembly.opening import opener_of
 from peer.gateways.fsspec.errors import as_os_errors
 from peer.gateways.fsspec.names import VersionEntry
 from peer.gateways.fsspec.scans import version_gone
 from peer.gateways.holds import is_dropped
-from peer.opening import opener_of
 from peer.transfer.download.errors import NoSource
 from tracker_raft.errors import P2PError
 

@@ -13,17 +13,17 @@ from typing import Any, Final, NamedTuple
 
 from msgspec import Struct
 
+from peer.assembly.fetching_peer import parts_of
+from peer.assembly.opening import opener_of
 from peer.content.tree import FileTree, is_one_file
 from peer.fetching.calls import request_for
 from peer.fetching.fetcher import Fetcher
-from peer.fetching_peer import parts_of
 from peer.fleet.loads import LOADS
 from peer.fleet.own_changes import is_outdated, last_push, moment
 from peer.gateways.fsspec.scans import Scans
 from peer.gateways.holds import is_freed
 from peer.gateways.polls import Ask
 from peer.gateways.references import meanings
-from peer.opening import opener_of
 from peer.origins.source import first_bound
 from peer.peer import Peer
 from peer.transfer.download.request import Resolved

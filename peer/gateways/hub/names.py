@@ -12,8 +12,8 @@ from typing import Final
 
 from msgspec import Struct
 
+from peer.assembly.fetching_peer import parts_of
 from peer.content.tree import FileTree
-from peer.fetching_peer import parts_of
 from peer.fleet.store.files import file_keys
 from peer.gateways.hub.digests import OwnFile
 from peer.gateways.hub.listing import COMMIT, HubRefusal, Repo, Revision, Tree

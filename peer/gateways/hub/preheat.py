@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 from typing import Final
 
-from peer.fetching_peer import parts_of
+from peer.assembly.fetching_peer import parts_of
 from peer.gateways.hub.listing import HubFile, HubRefusal, Repo
 from peer.gateways.hub.upstream import Hub
 from peer.gateways.pull_through.blob import Blob
@@ -30,7 +30,7 @@ def _files(hub: Hub, peer: Peer, name: str) -> list[Blob]:
     url = repo_url(name)
     at = HubPath.parse(url)
     # As for any origin: a publisher must not spend a token that its owner has not listed.
-    is_allowed = is_listed(encoded_url(url), parts_of(peer).fetcher.sources.settings.origins)
+    is_allowed = is_listed(encoded_url(url), parts_of(peer).settings.origins)
     authorization = hub_credentials().get("Authorization", "") if is_allowed else ""
     try:
         revision = hub.revision(Repo(at.kind, at.repository), at.revision, authorization)

@@ -14,6 +14,7 @@ from peer_world import QUICK
 
 from peer import Peer
 from peer.fleet.agent.ownership import listening, owned
+from peer.fleet.pushing.pushing_peer import PushingPeer
 from peer.fleet.store.store import ContentStore
 from peer.gateways.host import HostAgent
 from tracker_raft.fleet.protocol.agents import ReportAgent
@@ -65,7 +66,7 @@ def running_agent(
         HostAgent(
             store,
             peer,
-            peer.trackers,
+            peer.client,
             listener,
             labels=labels,
             labels_file=labels_file,
@@ -73,3 +74,7 @@ def running_agent(
         ) as one,
     ):
         yield RunningAgent(one, peer, store, place, said)
+
+
+def pushing(peer: Peer) -> PushingPeer:
+    return PushingPeer(peer, peer.client)

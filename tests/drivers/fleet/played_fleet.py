@@ -62,14 +62,16 @@ class Fleet(TrackerClient):
     def switch(self, peer, name, failure=""):
         file = self.lookup(name)
         about = peer, 1, name, file.version, file.content
-        assert self.report_turn(*about, TurnStep.ASK).granted
+        assert AgentClient(self).report_turn(*about, TurnStep.ASK).granted
         if failure:
-            self.report_turn(*about, TurnStep.FAILED, failure)
+            AgentClient(self).report_turn(*about, TurnStep.FAILED, failure)
             return
-        self.report_turn(*about, TurnStep.DONE, runs=file.version)
+        AgentClient(self).report_turn(*about, TurnStep.DONE, runs=file.version)
         self.driver.ok(Join(peer, "127.0.0.1:1", file.content, complete=True).to_wire())
-        revision = self.held_copies(peer).revision
-        self.report_copies(peer, revision, [file.content], [], 10**9, ready_mark(name, file))
+        revision = AgentClient(self).held_copies(peer).revision
+        AgentClient(self).report_copies(
+            peer, revision, [file.content], [], 10**9, ready_mark(name, file)
+        )
 
     def roll_out(self, letter, name="m@stable"):
         self.release(letter)

@@ -46,8 +46,8 @@ class Site:
         self.trackers, self.socket = MachineClient(), False
         be_patient(patch.setattr)
         ends.enter_context(small_pieces())
-        patch.setattr("peer.assembly.TrackerClient", lambda settings: self.trackers)
-        patch.setattr("peer.assembly.PeerLimits", lambda: QUICK)
+        patch.setattr("peer.assembly.fetching_peer._client_for", lambda *_: self.trackers)
+        patch.setattr("peer.assembly.parts.PeerLimits", lambda: QUICK)
         self.giver = ends.enter_context(peer.Peer(agent=False))
         self._published = 0
 

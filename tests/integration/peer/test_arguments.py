@@ -15,6 +15,7 @@ import pytest
 from public_api import FUNCTIONS, METHODS, parameters
 
 import peer
+from peer.assembly.fetching_peer import parts_of
 from tracker_raft import BadArgument, BadRequest, ClientConfig, TrackerClient, testing
 from tracker_raft.support.arguments import Duration, Labels, Rate, Size, checked
 
@@ -81,7 +82,7 @@ def test_text_and_dicts_become_plain_values():
     with pytest.raises(BadArgument, match="trackers is 'a:1', expected a list"):
         peer.Settings(trackers="a:1")
     with peer.Peer(NOWHERE, down_bytes_s="50M", agent=False) as one:
-        assert one.settings.down_bytes_s == 50_000_000
+        assert parts_of(one).settings.down_bytes_s == 50_000_000
 
 
 def test_the_trackers_get_the_converted_values(monkeypatch):
@@ -153,7 +154,7 @@ def test_a_share_that_is_kept_until_the_end_warns_by_default():
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("module", ["node", "raft.engine.fast_path"])
+@pytest.mark.parametrize("module", ["node", "raft.engine.replication"])
 def test_importing_the_engine_leaves_the_socket_module_alone(module):
     program = f"import socket, tracker_raft.{module}; print(socket.inet_ntop(2, bytes(4)))"
     assert subprocess.check_output([sys.executable, "-c", program], text=True) == "0.0.0.0\n"

@@ -28,6 +28,7 @@ from peer.fleet.fetching.agent_file import AgentFile
 from peer.transfer.download.arriving import ArrivingFile
 from tracker_raft import Cluster, NotFound, testing
 from tracker_raft.client.transport.requester import Requester
+from tracker_raft.fleet.client.staging_client import StagingClient
 
 pytestmark = pytest.mark.full
 
@@ -225,7 +226,7 @@ async def test_cancelling_ends_each_call_that_waits_for_a_silent_tracker(
 async def test_a_cancelled_push_publishes_nothing(cluster, model, monkeypatch):
     gate = Gate().hold_all(monkeypatch, "pusher")
     async with async_client(cluster) as client, async_peer(client, peer_id="pusher") as one:
-        aborts = calls_of(monkeypatch, client.blocking, "abort_stage")
+        aborts = calls_of(monkeypatch, StagingClient, "abort_stage")
         with (
             socket_directory() as directory,
             running_agent(model.parent / "store", client.blocking, directory / "s"),

@@ -16,11 +16,12 @@ from waiting import LIMIT_S, wait_until
 
 import peer
 from peer import AsyncPeer, Cancelled, Peer
+from peer.assembly.fetching_peer import parts_of
 from peer.fetching import running_calls
-from peer.fetching_peer import parts_of
 from peer.files.source import scan
 from peer.transfer.download.arriving import ArrivingFile
 from tracker_raft.errors import LocalError
+from tracker_raft.fleet.client.staging_client import StagingClient
 
 DATA = random.Random(1).randbytes(3 * 512 * 1024)
 
@@ -117,7 +118,7 @@ def test_a_stored_file_outlasts_the_peer_that_open_has_made(world, monkeypatch):
 @pytest.mark.parametrize("cancel", [None, threading.Event()])
 def test_a_push_cleans_up(world, tmp_path, monkeypatch, cancel):
     (tmp_path / "new").write_bytes(DATA[::-1])
-    bob, aborts = world.with_agent(), calls_of(monkeypatch, world.trackers, "abort_stage")
+    bob, aborts = world.with_agent(), calls_of(monkeypatch, StagingClient, "abort_stage")
     job = world.pool.submit(bob.push, tmp_path / "new", copies=1, cancel=cancel)
     world.gate.wait_reached()
     bob.close()

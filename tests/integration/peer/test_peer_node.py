@@ -11,7 +11,8 @@ from fake_client import FakeClient
 from waiting import wait_until
 
 import peer as package
-from peer import Peer, assembly
+from peer import Peer
+from peer.assembly import fetching_peer
 from peer.transfer.announce.lease import PeerLease
 from peer.transfer.announce.listen_address import advertised
 from tracker_raft.config import Address
@@ -61,7 +62,7 @@ def test_names_are_made_from_paths(
     assert peer.share("data").name == "data"
     (tmp_path / "elsewhere").mkdir()
     monkeypatch.chdir(tmp_path / "elsewhere")
-    with Peer(client=peer.trackers) as other:
+    with Peer(client=peer.client) as other:
         assert other.fetch("deep/er/name").path == tmp_path / "elsewhere/name"
         assert other.fetch("data").path == tmp_path / "elsewhere/data"
         (tmp_path / "elsewhere/name").unlink()
@@ -232,11 +233,11 @@ def test_the_functions_of_the_package(
     """Broken if the ten lines of the introduction do not run."""
     asked: list[list[str]] = []
 
-    def client(settings: Settings) -> FakeClient:
+    def client(_kind, _source, settings: Settings) -> FakeClient:
         asked.append(list(settings.trackers))
         return trackers
 
-    monkeypatch.setattr(assembly, "TrackerClient", client)
+    monkeypatch.setattr(fetching_peer, "_client_for", client)
     (tmp_path / "f").write_bytes(b"x")
     with package.share(tmp_path / "f", "n", trackers=["t:1"]) as shared:
         fetched = package.fetch(shared.content, tmp_path / "copy", trackers=["t:2"])

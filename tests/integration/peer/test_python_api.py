@@ -59,9 +59,8 @@ def test_a_deadline_is_the_whole_call_and_a_stall_is_silence(tmp_path: Path) -> 
             peer.fetch(CONTENT, tmp_path / "x", deadline_s=0.2)
         with pytest.raises(Unavailable, match="deadline exceeded: no peer sent the manifest"):
             peer.open(CONTENT, deadline_s=0.2)
-        for silence in ({"stall_timeout_s": 0.2}, {"timeout_s": 0.2}):
-            with pytest.raises(NoSource):
-                peer.fetch(CONTENT, tmp_path / "x", **silence)
+        with pytest.raises(NoSource):
+            peer.fetch(CONTENT, tmp_path / "x", stall_timeout_s=0.2)
 
 
 def test_what_is_hashed_is_a_phase(tmp_path: Path) -> None:

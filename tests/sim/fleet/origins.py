@@ -60,7 +60,7 @@ def _draft_of(version):
 class OriginReader:
     """What one agent has in place of its peer, the Hub, and the files of its mirror."""
 
-    sources = SimpleNamespace(settings=SimpleNamespace(origins=()))
+    _parts = SimpleNamespace(settings=SimpleNamespace(origins=()))
 
     def __init__(self, host, scope, wakeups):
         self._host, self._fleet, self.trackers = host, host.fleet, host.client

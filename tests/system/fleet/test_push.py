@@ -11,7 +11,7 @@ import threading
 
 import pytest
 from advice import advised, advised_option, follow, runbook, typed
-from fleet.agent_world import socket_directory
+from fleet.agent_world import pushing, socket_directory
 from fleet.push_driver import run
 from origins.origin_server import OriginServer
 from peer_limits import be_patient
@@ -22,7 +22,6 @@ import peer
 from peer.fleet.pushing import Push, PushRequest
 from peer.fleet.pushing.decisions import is_held
 from tracker_raft import BadRequest, Conflict, NotFound, TrackerClient
-from tracker_raft.errors import UnknownOperation, Unsupported
 from tracker_raft.fleet.client.calls.copies import VersionCopies
 from tracker_raft.fleet.client.results import RolloutHost
 from tracker_raft.fleet.client.staging_client import StagingClient
@@ -227,35 +226,13 @@ def test_an_overtaken_push_takes_nothing_also_as_a_retry(cluster, client, source
     fix.write_text("fix")
     overtake = once(lambda: peer.push(fix, "e", tag="stable", **own))
     with peer.Peer(**own) as slow, pytest.raises(Conflict, match="--anew"):
-        Push(slow, PushRequest(source, "e", "stable"), "none").run(**{phase: overtake})
+        Push(pushing(slow), PushRequest(source, "e", "stable"), "none").run(**{phase: overtake})
     with pytest.raises(Conflict, match="--anew"):
         peer.push(source, "e", tag="stable", **own)
     assert (client.lookup("e").size, client.lookup("e@stable").size) == (3, 3)
 
     assert run(cluster, "push", source, "--name", "e", "--tag", "stable", "--anew").exit_code == 0
     assert (client.lookup("e").size, client.lookup("e@stable").size) == (600_000, 600_000)
-
-
-@pytest.mark.full
-def test_older_trackers_get_the_version_first_and_the_tags_last(
-    cluster, client, source, monkeypatch
-):
-    def unknown(*_, **__):
-        raise UnknownOperation("check_push")
-
-    def overtake():
-        assert client.lookup("e").size == 600_000
-        client.publish("e", replace=True, **placeholder("newer"))
-        client.tag("e", "stable", 2)
-
-    monkeypatch.setattr(TrackerClient, "check_push", unknown)
-    own = {"trackers": cluster.endpoints, "agent": False}
-    with pytest.raises(Unsupported, match=r"1\.0"):
-        peer.push(source, "e", tag="1.0", **own)
-    with pytest.raises(Conflict, match="moved to the newer v2"):
-        peer.push(source, "e", tag=["beta", "stable"], progress=once(overtake), **own)
-    assert dict(client.lookup("e").tags) == {"stable": 2}
-    assert peer.push(source, "e", tag=["a", "stable"], **own).tags == (("a", 0), ("stable", 2))
 
 
 @pytest.mark.full
@@ -312,13 +289,13 @@ def test_selected_files_get_several_tags(cluster, client, tmp_path):
 
 @pytest.mark.full
 def test_a_push_whose_lease_has_ended_stages_again(cluster, client, source, monkeypatch):
-    stage, staged = TrackerClient.stage, []
+    stage, staged = StagingClient.stage, []
 
     def recorded(*arguments, **options):
         staged.append(stage(*arguments, **options))
         return staged[-1]
 
-    monkeypatch.setattr(TrackerClient, "stage", recorded)
+    monkeypatch.setattr(StagingClient, "stage", recorded)
     ended = once(lambda: StagingClient(client).abort_stage(staged[0]))
     pushed = peer.push(source, "l", progress=ended, trackers=cluster.endpoints, agent=False)
     assert (pushed.record.version, len(staged), client.lookup("l").version) == (1, 2, 1)

@@ -23,6 +23,7 @@ from peer.cli.group import main
 from peer.fleet.pushing import Push, PushRequest
 from peer.fleet.pushing.rollouts import moved
 from tracker_raft import BadRequest, FileRecord, OutcomeUnknown, RolloutFailed, TrackerClient
+from tracker_raft.fleet.client.staging_client import StagingClient
 from tracker_raft.fleet.protocol.staging import CommitStage
 from tracker_raft.testing import ChaosCluster
 
@@ -232,7 +233,7 @@ def test_lost_replies_leave_one_release_and_one_undo(cluster, tmp_path, monkeypa
     assert run(cluster, "place", name, "--at-once", "1").exit_code == 0
     push(weights(tmp_path, "good"))
     lose_first_reply("undo_rollout")
-    monkeypatch.setattr(TrackerClient, "commit_stage", commit_losing_its_first_reply())
+    monkeypatch.setattr(StagingClient, "commit_stage", commit_losing_its_first_reply())
     with pytest.raises(peer.NotRolledOut) as caught:
         push(weights(tmp_path, "broken"))
     error = pickle.loads(pickle.dumps(caught.value))  # noqa: S301  # our own
@@ -248,7 +249,7 @@ def test_lost_replies_leave_one_release_and_one_undo(cluster, tmp_path, monkeypa
 
 def commit_losing_its_first_reply():
     """The lease stays open, because a client that has lost the reply does not end it."""
-    real, lost = TrackerClient.commit_stage, []
+    real, lost = StagingClient.commit_stage, []
 
     def commit(client, staged, **named):
         if lost:

@@ -10,8 +10,10 @@ from peer_limits import be_patient
 from waiting import wait_until
 
 from peer import Peer
+from peer.assembly.fetching_peer import parts_of
 from peer.following import blocking
 from tracker_raft.cluster.local import Cluster
+from tracker_raft.origins.reading_client import OriginClient
 
 pytestmark = [pytest.mark.full, pytest.mark.usefixtures("own_machine")]
 
@@ -33,14 +35,16 @@ def test_it_is_read_once_and_then_followed(own_machine, monkeypatch, seed):
         Peer(cluster.endpoints, origins=[server.url]) as peer,
         Peer(cluster.endpoints) as publisher,
     ):
-        client, asked, origin = peer.client, [], peer.client.origin
-        monkeypatch.setattr(client, "origin", lambda *a, **k: asked.append(1) or origin(*a, **k))
+        client, asked, origin = peer.client, [], OriginClient.origin
+        monkeypatch.setattr(
+            OriginClient, "origin", lambda *a, **k: asked.append(1) or origin(*a, **k)
+        )
 
         def follow():
             for fetched in blocking.follow(
                 "m",
                 copy,
-                peer=peer,
+                peer=parts_of(peer),
                 client=client,
                 seed=seed,
                 cancel=cancel,

@@ -186,9 +186,7 @@ VALUES: dict[str, Any] = {
     "PeerPage": tracker_raft.PeerPage((PEER,), 1),
     "Tagged": tracker_raft.Tagged(FILE, 1, True),
     "Undone": tracker_raft.Undone("m@stable", FILE, 2, 1, False),
-    "Committed": tracker_raft.Committed(FILE, {"stable": 1}, True, True),
     "Draining": tracker_raft.Draining("h", ("h-1",), ("a@v1",), ()),
-    "HeldCopies": tracker_raft.HeldCopies(1, 2, frozenset({ID}), frozenset()),
     "MissingCopies": tracker_raft.MissingCopies("a", 1, 2, 1),
     "NodeReport": tracker_raft.NodeReport(
         NodePlace("n1", Address("h", 1), Address("h", 2)), 7, said={"leader": "n1"}
@@ -197,7 +195,6 @@ VALUES: dict[str, Any] = {
         "models", Signature(1, bytes(8), bytes(32), 1), frozenset({"ab"}), frozenset(), {"cd": 1}
     ),
     "Resolved": peer.Resolved("a", ID, FILE),
-    "Staged": tracker_raft.Staged(FILE, 1, ("stable",), 1.5, False, True),
     "VersionCopies": tracker_raft.VersionCopies(FILE, 2, 1, (), ("h",), ""),
 }
 

@@ -3,7 +3,8 @@
 :mod:`.calls` has the methods, and :mod:`.results` and :mod:`.release` what they return. The other
 modules serve them and the commands:
 
-* :mod:`.push_signer` signs the steps of a push.
+* :mod:`.agent_client` has the calls that only agents make.
+* :mod:`.staging_client` has the steps of a push, and :mod:`.push_signer` signs them.
 * :mod:`.waiting` waits for a rollout. :mod:`.rollout_wait` decides when that wait ends, and
   :mod:`.old_failures` which failures predate it.
 * :mod:`.undo` decides to which version a rollout can go back.

@@ -18,9 +18,10 @@ from click.testing import CliRunner, Result
 from fake_client import FakeClient
 from waiting import LIMIT_S
 
-from peer import Peer, Progress, assembly
+from peer import Peer, Progress
+from peer.assembly import fetching_peer
+from peer.assembly.fetching_peer import parts_of
 from peer.cli import display, group, names
-from peer.fetching_peer import parts_of
 from peer.transfer.download.errors import NoSource
 from tracker_raft.protocol.operation import Level
 
@@ -31,7 +32,7 @@ Run = Callable[..., Result]
 @pytest.fixture
 def trackers(monkeypatch: pytest.MonkeyPatch) -> FakeClient:
     fake = FakeClient()
-    monkeypatch.setattr(assembly, "TrackerClient", lambda **_: fake)
+    monkeypatch.setattr(fetching_peer, "_client_for", lambda *_: fake)
     monkeypatch.setattr(names, "TrackerClient", lambda **_: contextlib.closing(fake))
     return fake
 
@@ -70,7 +71,7 @@ def test_an_interrupted_get_without_a_partial_says_how_to_continue(run, monkeypa
     def interrupted(*arguments, **options):
         raise KeyboardInterrupt
 
-    monkeypatch.setattr(Peer, "fetch", interrupted)
+    monkeypatch.setattr(fetching_peer.FetchingPeer, "fetch", interrupted)
     result = run("get", "models/a")
     assert (result.exit_code, result.stderr) == (130, "stopped; repeat the command to continue\n")
 
@@ -238,10 +239,9 @@ def test_share_serves_until_it_is_stopped(tmp_path: Path, number: int) -> None:
     (tmp_path / "f").write_bytes(b"x")
     root = Path(__file__).parents[4]
     code = (
-        "import sys; from peer import assembly, node; from peer.cli import group; "
+        "import sys; from peer.assembly import fetching_peer; from peer.cli import group; "
         "from fake_client import FakeClient;"
-        "assembly.TrackerClient = lambda **_: FakeClient();"
-        "node.Peer.client = property(lambda peer: peer.trackers);"
+        "fetching_peer._client_for = lambda *_: FakeClient();"
         "group.main(['share', 'f', '--name', 'n', '--json', '--trackers', '127.0.0.1:1'])"
     )
     process = subprocess.Popen(
@@ -343,6 +343,6 @@ def test_get_says_how_long_it_waits_for_a_peer(run, monkeypatch, options, second
         raise NoSource("nobody has it")
 
     monkeypatch.setattr(display, "LINE_INTERVAL_S", 0)
-    monkeypatch.setattr(Peer, "fetch", fetch)
+    monkeypatch.setattr(fetching_peer.FetchingPeer, "fetch", fetch)
     said = run("get", "models/a", *options).stderr
     assert f"looking for a peer that has it, for up to {seconds} s\n" in said

@@ -11,7 +11,8 @@ import pytest
 from fleet.agent_world import running_agent, socket_directory
 from machine_client import MachineClient
 
-from peer import Peer, assembly
+from peer import Peer
+from peer.assembly import fetching_peer
 from peer.cli import group, piping
 from peer.files.partials.partial import allocated_bytes
 from peer.reading import window
@@ -24,7 +25,7 @@ DATA = random.Random(1).randbytes(4 * PIECE + 1)
 @pytest.fixture
 def ann(tmp_path, monkeypatch):
     trackers = MachineClient()
-    monkeypatch.setattr(assembly, "TrackerClient", lambda **_: trackers)
+    monkeypatch.setattr(fetching_peer, "_client_for", lambda *_: trackers)
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path / "tmp"))
     for name in ("tmp", "tree", "here"):
         (tmp_path / name).mkdir()

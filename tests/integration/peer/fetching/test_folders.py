@@ -8,7 +8,8 @@ from click.testing import CliRunner
 from fake_client import FakeClient
 from origins.origin_world import NAME, quick_world
 
-from peer import Kind, Peer, assembly
+from peer import Kind, Peer
+from peer.assembly import fetching_peer
 from peer.cli import group
 from peer.fetching.destinations import kind_of
 from peer.files.source.scan import scan
@@ -31,7 +32,7 @@ def folder(tmp_path, monkeypatch):
 @pytest.fixture
 def ann(tmp_path, monkeypatch):
     trackers = FakeClient()
-    monkeypatch.setattr(assembly, "TrackerClient", lambda **_: trackers)
+    monkeypatch.setattr(fetching_peer, "_client_for", lambda *_: trackers)
     (tmp_path / "source").write_text("new")
     with Peer(client=trackers) as peer:
         peer.shared = peer.share(tmp_path / "source", "team/report")
@@ -76,7 +77,7 @@ def test_a_content_id_replaces_only_a_file_that_the_user_has_named(ann, folder):
 
 
 def test_a_file_without_a_name_needs_one(ann, folder):
-    ann.trackers.remove("team/report")
+    ann.client.remove("team/report")
     with pytest.raises(BadRequest, match="no name") as refusal:
         ann.fetch(ann.shared.content, folder)
     get(ann.shared.content, *advised_output(str(refusal.value)))
@@ -102,7 +103,7 @@ def test_a_directory_still_takes_the_place_of_a_folder(ann, folder, tmp_path):
     assert "--delete" not in get("tree", "-o", ".", "--update", status=1), "it would be refused"
     assert texts(ann.fetch("tree", folder, delete=True).path) == {"one": "1"}
     shared.close()
-    ann.trackers.remove("tree")
+    ann.client.remove("tree")
     assert ann.fetch(shared.content, folder).already_there
 
 

@@ -12,9 +12,9 @@ from peer_world import QUICK, Gate, small_pieces
 from waiting import LIMIT_S, wait_until
 
 from peer import Cancelled, NoSource, Peer
+from peer.assembly.fetching_peer import parts_of
 from peer.fetching import left_partials, moving_on
 from peer.fetching.resolver import Resolver
-from peer.fetching_peer import parts_of
 from peer.files.destination import part_path
 from peer.files.partials.partial import if_abandoned
 from peer.reading.streaming import stream

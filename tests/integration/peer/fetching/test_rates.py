@@ -1,6 +1,5 @@
 """If a test here fails, a fetch reports a rate that the network has not carried."""
 
-import copy
 import random
 
 import pytest
@@ -48,11 +47,3 @@ def test_a_result_includes_the_transfers_that_were_given_up(tmp_path):
     whole = spent.added_to(last)
     assert (whole.seconds, whole.peers, whole.bytes_resumed) == (24.0, 2, 25)
     assert dict(whole.bytes_by_peer) == {"ann": 65, "bob": 10}
-
-
-def test_the_progress_of_an_agent_keeps_the_positions_of_release_0_9_0():
-    old = [1, 2, 1, 900.0, "fetching", None, False, 9.0, "refused"]
-    (loaded := AgentProgress.__new__(AgentProgress)).__setstate__(old)
-    assert loaded == AgentProgress(*old) and (loaded.trouble, loaded.lacking) == ("refused", "")
-    new = AgentProgress(*old, lacking="'notes'", bytes_by_peer=(("ann", 1),))
-    assert copy.copy(new) == new

@@ -23,6 +23,7 @@ from peer.following import catching_up, superseded
 from peer.sharing import change_finder, settling
 from peer.transfer.download import arriving
 from peer.transfer.download.downloader import Download
+from peer.transfer.download.giving_up import Silence
 
 pytestmark = [pytest.mark.full, pytest.mark.tracker_cluster(nodes=1)]
 FILM = random.Random(1).randbytes(3 * 512 * 1024 + 1)
@@ -185,12 +186,12 @@ def test_a_fetch_that_gains_nothing_ends_and_names_the_file(office, monkeypatch)
 def fail_for_the_notes(office, reference):
     def give_up(moment):
         if moment.lacking == "'notes'":
-            office.monkeypatch.setattr(Download, "_is_hopeless", lambda *_: True)
+            office.monkeypatch.setattr(Silence, "is_hopeless", lambda *_, **__: True)
 
-    is_hopeless = Download._is_hopeless
+    is_hopeless = Silence.is_hopeless
     with pytest.raises(NoSource, match=r"for 'notes'; .* does not have them\. .* --exclude"):
         office.bob.fetch(reference, office.copy, progress=give_up)
-    office.monkeypatch.setattr(Download, "_is_hopeless", is_hopeless)
+    office.monkeypatch.setattr(Silence, "is_hopeless", is_hopeless)
 
 
 @pytest.mark.parametrize("versions", [1, *extended(17)])

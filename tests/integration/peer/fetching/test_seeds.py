@@ -9,7 +9,7 @@ import pytest
 from fake_client import FakeClient
 
 from peer import Peer
-from peer.fetching_peer import parts_of
+from peer.assembly.fetching_peer import parts_of
 
 
 @pytest.fixture

@@ -18,6 +18,7 @@ from peer.fleet.fetching.source import AgentAndStore
 from peer.origins.files import OriginError
 from peer.progress import Progress
 from peer.transfer.download import downloader, time_limits
+from peer.transfer.download.giving_up import Silence
 
 CONTENT = bytes(32)
 
@@ -47,13 +48,13 @@ def clock(monkeypatch):
     for module in fetching, downloader:
         monkeypatch.setattr(module, "time", SimpleNamespace(monotonic=lambda: clock.now_s))
     monkeypatch.setattr(downloader, "TICK_S", 0.001)
-    is_hopeless = downloader.Download._is_hopeless
+    is_hopeless = Silence.is_hopeless
 
-    def turn(download, now_s):
+    def turn(*given, **named):
         clock.now_s += 0.5
-        return is_hopeless(download, now_s)
+        return is_hopeless(*given, **named)
 
-    monkeypatch.setattr(downloader.Download, "_is_hopeless", turn)
+    monkeypatch.setattr(Silence, "is_hopeless", turn)
     return clock
 
 
@@ -67,7 +68,7 @@ def test_a_fetch_without_a_source_ends_at_its_timeout(
         AgentAndStore, "agent", lambda *_: SilentAgent(clock) if has_agent else None
     )
     with Peer(client=FakeClient()) as peer, pytest.raises(NoSource) as caught:
-        peer.fetch(CONTENT, tmp_path / "x", timeout_s=timeout_s)
+        peer.fetch(CONTENT, tmp_path / "x", stall_timeout_s=timeout_s)
     assert clock.now_s == timeout_s + 0.5
     assert caught.value.timed_out
 

@@ -14,10 +14,10 @@ from peer_world import no_source
 from waiting import wait_until
 
 from peer import Peer
-from peer.fetching_peer import parts_of
+from peer.assembly.fetching_peer import parts_of
+from peer.files.deliveries.incoming import IncomingFiles
 from peer.files.open_files import OpenFiles
 from peer.files.partials.partial import PartialChanged
-from peer.files.partials.piece_files import PieceFiles
 from peer.files.source import hash_cache, scan
 from peer.files.source.shared_files import SharedFiles
 from peer.transfer.download import downloader
@@ -102,7 +102,7 @@ OF_A_TREE = {
 
 def before_finish(monkeypatch, change, times=1):
     """Change the partial when its last piece has arrived. Returns the stores that got so far."""
-    finish, stores = PieceFiles.finish, []
+    finish, stores = IncomingFiles.finish, []
 
     def changed(store, *args):
         stores.append(store)
@@ -110,7 +110,7 @@ def before_finish(monkeypatch, change, times=1):
             change(store.part)
         finish(store, *args)
 
-    monkeypatch.setattr(PieceFiles, "finish", changed)
+    monkeypatch.setattr(IncomingFiles, "finish", changed)
     return stores
 
 
@@ -129,7 +129,7 @@ def test_a_partial_file_that_changes_is_repaired(peer, tmp_path, monkeypatch, ho
 
 
 def test_a_directory_that_goes_before_its_pieces_is_made_again(peer, source, tmp_path, monkeypatch):
-    make, stores = PieceFiles.__init__, []
+    make, stores = IncomingFiles.__init__, []
 
     def made(store, *args, **options):
         make(store, *args, **options)
@@ -137,7 +137,7 @@ def test_a_directory_that_goes_before_its_pieces_is_made_again(peer, source, tmp
         if len(stores) == 1:
             (store.part / "sub").rmdir()
 
-    monkeypatch.setattr(PieceFiles, "__init__", made)
+    monkeypatch.setattr(IncomingFiles, "__init__", made)
     assert same(peer.fetch("tree", tmp_path / "copy").path, source)
 
 

@@ -10,7 +10,8 @@ from fake_client import FakeClient
 from peer_world import count_reads
 from waiting import wait_until
 
-from peer import Peer, assembly
+from peer import Peer
+from peer.assembly import fetching_peer
 from peer.cli.group import main
 from peer.files.source import hash_cache
 
@@ -51,7 +52,7 @@ def test_rehash_reads_it_all_again(
 ) -> None:
     """Broken: --rehash is understood, and hashes nothing."""
     trackers = FakeClient()
-    monkeypatch.setattr(assembly, "TrackerClient", lambda **_: trackers)
+    monkeypatch.setattr(fetching_peer, "_client_for", lambda *_: trackers)
     monkeypatch.setattr(Peer, "wait_for_copies", lambda *_, **__: True)
     (tmp_path / "f").write_bytes(b"f")
     words = ["share", str(tmp_path / "f"), "--copies", "1", "--trackers", "127.0.0.1:1"]

@@ -140,7 +140,7 @@ def test_a_destination_that_keeps_changing_still_gets_the_version(lab):
 
 def test_a_copy_that_seeds_serves_the_files_that_stayed(lab, tmp_path):
     lab.publish(new := edited(OLD, {"a/one": "new", "b/large": LARGE + "!"}))
-    with lab.update(seed=True), Peer(client=lab.ann.trackers, peer_id="carl") as carl:
+    with lab.update(seed=True), Peer(client=lab.ann.client, peer_id="carl") as carl:
         lab.shared.close()
         assert described(carl.fetch("docs", tmp_path / "third").path) == new
 

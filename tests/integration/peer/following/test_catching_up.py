@@ -1,13 +1,14 @@
 """A follower makes progress however fast releases come, and delivers nothing taken back."""
 
 import os
+from unittest.mock import patch
 
 import pytest
 
 from peer import Peer, Progress
 from peer.files import failpoints
 from peer.fleet.agent_socket import events
-from peer.fleet.fetching.bad_releases import has_halted
+from peer.fleet.fetching import bad_releases
 from peer.following import superseded
 from peer.following.catching_up import Pace
 from peer.following.superseded import LOOK_S, CancelWhenSuperseded
@@ -38,13 +39,18 @@ class Follower:
     def versions(self, name, **options):
         return []
 
-    def releases(self, name, **options):
-        return {"n": self.history}
+    def has_halted(self, reference, record, deadline):
+        with patch.object(bad_releases, "read_releases", return_value={"n": self.history}):
+            return bad_releases.has_halted(self, reference, record, deadline)
 
     def begin(self, cancel=None):
         options = {"clock": lambda: self.now_s, "pace": self.pace}
         return CancelWhenSuperseded(
-            NameWatch(self, "n"), record(self.version), cancel, has_halted=has_halted, **options
+            NameWatch(self, "n"),
+            record(self.version),
+            cancel,
+            has_halted=self.has_halted,
+            **options,
         )
 
     def train(self, seconds, fetch_s, bytes_every_s=1, peers=1):

@@ -15,8 +15,8 @@ from services import logged
 from waiting import wait_until
 
 import peer
+from peer.assembly.fetching_peer import parts_of
 from peer.cli.follow import follow as command
-from peer.fetching_peer import parts_of
 from peer.files.partials.partial import Partial
 from peer.following import name_lookups
 from peer.following.blocking import follow
@@ -64,7 +64,7 @@ def followed(host, copy, **options):
     got, cancel = [], threading.Event()
     options = {"serve_live": True, "cancel": cancel, **options}
     with ThreadPoolExecutor() as pool:
-        versions = follow("m", copy, peer=host, client=host.client, **options)
+        versions = follow("m", copy, peer=parts_of(host), client=host.client, **options)
         work = pool.submit(lambda: [got.append(one) for one in versions])
         try:
             wait_until(lambda: got or work.done(), "the first version has arrived")
@@ -203,7 +203,7 @@ def test_a_refusal_ends_even_a_seed(share, bob, copy, monkeypatch):
         raise Forbidden("no access")
 
     share()
-    with closing(follow("m", copy, peer=bob, client=bob.client, seed=True)) as versions:
+    with closing(follow("m", copy, peer=parts_of(bob), client=bob.client, seed=True)) as versions:
         first = next(versions)
         monkeypatch.setattr("peer.following.name_lookups.NameLookups.wait", refuse)
         with pytest.raises(Forbidden):
@@ -280,7 +280,9 @@ def test_a_restart_serves_its_version_while_the_newest_reaches_nobody(
     cancel, waits = threading.Event(), threading.Event()
     options = {"serve_live": True, "cancel": cancel, "progress": lambda _: waits.set()}
     with peer.Peer() as again, ThreadPoolExecutor() as pool:
-        work = pool.submit(list, follow("m", copy, peer=again, client=again.client, **options))
+        work = pool.submit(
+            list, follow("m", copy, peer=parts_of(again), client=again.client, **options)
+        )
         try:
             wait_until(waits.is_set, "it waits for the newest version")
             if is_listed:

@@ -19,7 +19,7 @@ from tuning import tune
 from waiting import LIMIT_S, wait_until
 
 from peer import Peer
-from peer.fetching_peer import parts_of
+from peer.assembly.fetching_peer import parts_of
 from peer.files.partials.piece_files import PieceFiles
 from peer.fleet.agent.bound import BoundNames
 from peer.gateways import lookups

@@ -14,8 +14,8 @@ from urllib3.exceptions import ProtocolError
 from waiting import bytes_at, wait_until
 
 from peer import Peer
+from peer.assembly.fetching_peer import parts_of
 from peer.content.manifest import FileEntry, Kind, Manifest, content_id
-from peer.fetching_peer import parts_of
 from peer.gateways import access
 from peer.gateways.hub import upstream
 from peer.gateways.hub.mirror import HUB, upstream_for

@@ -14,8 +14,8 @@ from gateways.image_world import ImageWorld, code_of
 from origins.registries import INDEX, MANIFEST, basic, digest_of
 from waiting import wait_until
 
+from peer.assembly.fetching_peer import parts_of
 from peer.content.manifest import content_id
-from peer.fetching_peer import parts_of
 from peer.fleet.agent import serving
 from peer.gateways.oci import catalog
 from peer.gateways.pull_through import bodies, questions

@@ -6,8 +6,8 @@ import pytest
 from gateways.adapters import ANY_PORT, site_in
 from waiting import wait_until
 
+from peer.assembly.fetching_peer import parts_of
 from peer.fetching import resolver
-from peer.fetching_peer import parts_of
 from peer.gateways import lookups, polls
 from peer.gateways.s3.options import S3Options
 

@@ -11,7 +11,7 @@ from machine_client import MachineClient
 from origins.registries import PASSWORDS, Registry, basic, digest_of
 from waiting import wait_until
 
-from peer.fetching_peer import parts_of
+from peer.assembly.fetching_peer import parts_of
 from peer.gateways.oci import shared_manifests
 from peer.gateways.pull_through import bodies
 from peer.origins.oci.logins import own_login

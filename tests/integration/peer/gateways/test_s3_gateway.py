@@ -14,7 +14,7 @@ from gateways.adapters import ANY_PORT, Fsspec, site_in
 from peer_world import Gate, send_only_for_readers
 from waiting import LIMIT_S, wait_until
 
-from peer.fetching_peer import parts_of
+from peer.assembly.fetching_peer import parts_of
 from peer.gateways import holds
 from peer.gateways.reader import AgentReader
 from peer.gateways.s3 import bucket

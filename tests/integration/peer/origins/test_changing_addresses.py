@@ -7,6 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
 
 import pytest
+from fleet.agent_world import pushing
 from origins.origin_server import OriginServer
 from origins.origin_world import NAME, quick_world
 from waiting import LIMIT_S, wait_until
@@ -120,7 +121,9 @@ def test_a_version_is_published_and_read_again_from_addresses_that_work_once(wor
     to_new_paths(world)
     expire_after(world.mirrors[0], 1)
     with world.peer() as peer:
-        UrlPublication(peer, PushRequest("", NAME, tag="t"), world.server.url, sha256).run()
+        UrlPublication(
+            pushing(peer), PushRequest("", NAME, tag="t"), world.server.url, sha256
+        ).run()
     world.mirrors[0].cut_after = 2 * MIB
     assert world.fetch(world.peer()).path.read_bytes() == TWINS[0]
 
@@ -214,7 +217,7 @@ def test_a_retired_address_that_redirects_to_the_twin_mixes_nothing(world):
 def test_a_version_is_read_again_at_the_listed_address_while_that_works(world):
     to_new_paths(world)
     with world.peer() as peer:
-        UrlPublication(peer, PushRequest("", NAME, tag="t"), world.server.url).run()
+        UrlPublication(pushing(peer), PushRequest("", NAME, tag="t"), world.server.url).run()
     listing = len(world.server.requests) + 1
     redirect(world, lambda number: world.mirrors[number > listing].url)
     assert world.fetch(world.peer()).path.read_bytes() == TWINS[0]

@@ -120,7 +120,7 @@ def count_renewals(world, monkeypatch):
         world.client.skip(claim.lease_s / claims.RENEWALS)
         return report(name, peer, claim, hashes)
 
-    monkeypatch.setattr(world.client, "report_part", report_part)
+    monkeypatch.setattr(OriginClient, "report_part", staticmethod(report_part))
     return fences
 
 

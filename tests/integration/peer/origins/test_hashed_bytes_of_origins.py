@@ -9,8 +9,10 @@ import pytest
 from gateways.mirror_world import mirror_world
 from origins.origin_world import NAME, quick_world
 
+from peer.assembly.fetching_peer import parts_of
 from peer.files import holes
 from peer.fleet.agent.bound import BoundNames
+from peer.fleet.agent.origin_peer import OriginPeer
 from peer.fleet.store.disk import Disk
 from peer.fleet.store.store import ContentStore
 from peer.tasks import Scope
@@ -65,7 +67,7 @@ def mirror(tmp_path, monkeypatch):
 def read_into(store, peer):
     """The bytes of the stored file."""
     with Scope() as scope:
-        read = BoundNames(store, peer, scope).join(NAME).done.result(60)
+        read = BoundNames(store, OriginPeer(parts_of(peer)), scope).join(NAME).done.result(60)
     return Path(store.find(read.fetched.content).sources[0].path).read_bytes()
 
 

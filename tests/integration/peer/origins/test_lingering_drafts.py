@@ -4,7 +4,7 @@ import pytest
 from origins.origin_world import NAME, quick_world
 from waiting import wait_until
 
-from peer.fetching_peer import parts_of
+from peer.assembly.fetching_peer import parts_of
 from peer.files.source.scan import scan
 from peer.origins import lingering
 

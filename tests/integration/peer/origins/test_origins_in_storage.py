@@ -157,7 +157,7 @@ def test_a_peer_that_comes_after_a_push_gets_the_commit_of_the_others(store, wor
                 return None
         return claim_part(name, peer, **options)
 
-    monkeypatch.setattr(world.client, "claim_part", one_at_a_time)
+    monkeypatch.setattr(OriginClient, "claim_part", staticmethod(one_at_a_time))
     with ThreadPoolExecutor() as pool:
         tasks = [pool.submit(world.fetch, first, "0")]
         wait_until(lambda: store.sent > MIB, "the first one reads")
@@ -187,7 +187,7 @@ def test_damage_is_found_by_the_hash_of_the_hub(store, world, monkeypatch, repli
             world.end_claims()
         return claim_part(name, peer, **options)
 
-    monkeypatch.setattr(world.client, "claim_part", without_the_wait)
+    monkeypatch.setattr(OriginClient, "claim_part", staticmethod(without_the_wait))
     store.objects, damaged = objects, iter(range(replies))
     store.damage = lambda data: data if next(damaged, None) is None else bytes(len(data))
     world.client.bind_origin(NAME, "hf://org/model")

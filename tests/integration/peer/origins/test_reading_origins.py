@@ -18,9 +18,12 @@ from origins.origin_world import NAME, World, quick_world
 from waiting import wait_until
 
 from peer import Cancelled, Download, Peer
+from peer.assembly.fetching_peer import parts_of
+from peer.files.deliveries.incoming import IncomingFiles
 from peer.files.partials.piece_files import PieceFiles
 from peer.files.source.scan import scan
 from peer.fleet.agent.bound import AT_ONCE_MAX, BoundNames
+from peer.fleet.agent.origin_peer import OriginPeer
 from peer.fleet.store.store import ContentStore
 from peer.origins import draft, fetching, opening, work
 from peer.origins.files import Origin, OriginChanged, OriginError, OriginFile
@@ -74,7 +77,7 @@ def test_only_those_who_read_open_the_origin(world: World, monkeypatch: pytest.M
         opened.append(url)
         return opening.open_origin(url, allowed)
 
-    monkeypatch.setattr(world.client, "claim_part", claim_part)
+    monkeypatch.setattr(OriginClient, "claim_part", staticmethod(claim_part))
     monkeypatch.setattr(fetching, "open_origin", open_origin)
     world.client.bind_origin(NAME, world.server.url, readers=1)
     world.fetch(world.peer())
@@ -86,7 +89,7 @@ def test_the_origin_is_not_listed_while_the_partial_is_prepared(
     world: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Broken: a fetch that hashes a large partial lists the origin five times a second."""
-    prepare, requests = PieceFiles.__init__, list[int]()
+    prepare, requests = IncomingFiles.__init__, list[int]()
 
     def looks() -> int:
         return sum(isinstance(one, ReadOrigin) for one in [*world.client.operations])
@@ -97,7 +100,7 @@ def test_the_origin_is_not_listed_while_the_partial_is_prepared(
         requests.append(len(world.server.requests))
         prepare(store, *arguments, **options)
 
-    monkeypatch.setattr(PieceFiles, "__init__", slowly)
+    monkeypatch.setattr(IncomingFiles, "__init__", slowly)
     world.client.bind_origin(NAME, world.server.url)
     world.fetch(world.peer())
     assert requests == [1]
@@ -395,7 +398,7 @@ def test_an_agent_reads_into_its_store(world: World) -> None:
     with room for two of it."""
     world.client.bind_origin(NAME, world.server.url)
     store = ContentStore(world.directory / "store", limit_bytes=len(DATA) * 3 // 2)
-    reading = BoundNames(store, world.peer(), Scope())
+    reading = BoundNames(store, OriginPeer(parts_of(world.peer())), Scope())
     reading.assign([NAME])
     wait_until(lambda: list(world.client.files()), "it is published")
     reading.close()
@@ -418,7 +421,9 @@ def test_the_progress_of_an_agent_shows_the_origin_and_the_rate(world, monkeypat
     monkeypatch.setattr("peer.progress.RATE_WINDOW_S", 3600)
     world.server.answer_first = hold
     world.client.bind_origin(NAME, world.server.url)
-    reading = BoundNames(ContentStore(world.directory / "store"), world.peer(), Scope())
+    reading = BoundNames(
+        ContentStore(world.directory / "store"), OriginPeer(parts_of(world.peer())), Scope()
+    )
     read = reading.join(NAME)
     try:
         wait_until(lambda: read.progress().reads_origin, "the progress shows the origin")
@@ -437,7 +442,7 @@ def test_an_agent_reads_two_names_of_one_file(world: World) -> None:
     for name in names:
         world.client.bind_origin(name, world.server.url)
     store = ContentStore(world.directory / "store")
-    reading = BoundNames(store, world.peer(), Scope(), lines.append)
+    reading = BoundNames(store, OriginPeer(parts_of(world.peer())), Scope(), lines.append)
     reading.assign(names)
     wait_until(lambda: len(lines) >= 2, "both were read, or failed")
     reading.close()
@@ -454,7 +459,9 @@ def test_an_agent_ends_while_a_server_is_down(world: World) -> None:
 
     world.server.answer_first = busy
     world.client.bind_origin(NAME, world.server.url)
-    reading = BoundNames(ContentStore(world.directory / "store"), world.peer(), Scope())
+    reading = BoundNames(
+        ContentStore(world.directory / "store"), OriginPeer(parts_of(world.peer())), Scope()
+    )
     reading.assign([NAME])
     wait_until(lambda: world.server.requests, "it asks")
     closing = threading.Thread(target=reading.close, daemon=True)

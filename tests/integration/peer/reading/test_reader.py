@@ -14,7 +14,7 @@ from peer_world import QUICK, small_pieces
 from waiting import wait_until
 
 from peer import Peer
-from peer.fetching_peer import parts_of
+from peer.assembly.fetching_peer import parts_of
 from peer.gateways.reader import AgentReader
 from peer.reading import on_demand
 from peer.reading.reader import Reader

@@ -12,7 +12,7 @@ from peer_world import QUICK, Gate, small_pieces
 from waiting import LIMIT_S, wait_until
 
 import peer
-from peer.fetching_peer import parts_of
+from peer.assembly.fetching_peer import parts_of
 from peer.files.source import hash_cache
 from peer.files.source.changing_files import ChangingFiles
 from peer.sharing import change_finder, settling, versions, watcher

@@ -10,7 +10,7 @@ import pytest
 from waiting import LIMIT_S, wait_until
 
 import peer
-from peer.fetching_peer import parts_of
+from peer.assembly.fetching_peer import parts_of
 from peer.sharing import change_finder, settling, version_publisher, watched_share, watcher
 from tracker_raft import BadRequest, Conflict, OutcomeUnknown, TrackerClient
 from tracker_raft.fleet.client.staging_client import StagingClient

@@ -13,7 +13,7 @@ from peer_limits import be_patient
 from waiting import LIMIT_S, wait_until
 
 from peer import Peer, PeerLimits
-from peer.fetching_peer import parts_of
+from peer.assembly.fetching_peer import parts_of
 from peer.transfer.download import downloader
 from peer.transfer.download.pipeline import DownloadConnection
 from peer.transfer.swarm import budget

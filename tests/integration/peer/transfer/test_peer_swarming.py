@@ -179,7 +179,7 @@ def test_a_shared_file_that_changes_is_withdrawn(
     assert len(reasons) == 1
     assert str(path) in reasons[0]
     with pytest.raises(NoSource):
-        other.fetch("n", tmp_path / "copy", timeout_s=0.2)
+        other.fetch("n", tmp_path / "copy", stall_timeout_s=0.2)
 
 
 # -- a content as a file object -------------------------------------------------------------------

@@ -46,10 +46,8 @@ def test_it_has_the_everyday_calls_of_the_blocking_client():
     assert inspect.signature(AsyncTrackerClient) == inspect.signature(TrackerClient)
     for name in calls:
         ours, theirs = getattr(AsyncTrackerClient, name), getattr(TrackerClient, name)
-        assert (inspect.signature(ours), ours.__doc__) == (
-            inspect.signature(theirs),
-            theirs.__doc__,
-        )
+        assert inspect.signature(ours).parameters == inspect.signature(theirs).parameters
+        assert f"TrackerClient.{name}`" in ours.__doc__
         is_listing = inspect.signature(theirs).return_annotation.startswith("Iterator")
         assert inspect.isasyncgenfunction(ours) == is_listing, name
 

@@ -36,6 +36,7 @@ from tracker_raft.errors import (
 )
 from tracker_raft.protocol.files import Lookup
 from tracker_raft.protocol.operation import Level
+from tracker_raft.versions import SOFTWARE
 
 pytestmark = pytest.mark.usefixtures("with_and_without_tls")
 
@@ -53,16 +54,16 @@ def test_every_method_says_what_it_means_and_reads_what_comes_back() -> None:
         assert tracker.lookup(CONTENT) == tracker.lookup(CONTENT.hex()) == published.file
         assert tracker.lookup_all(CONTENT) == [published.file]
         assert tracker.list("models/").files == (published.file,)
-        assert tracker.join("p1", "127.0.0.1:9", CONTENT, lease_s=2.5) == 2.5
-        tracker.complete("p1", CONTENT)
+        assert SwarmClient(tracker).join("p1", "127.0.0.1:9", CONTENT, lease_s=2.5) == 2.5
+        SwarmClient(tracker).complete("p1", CONTENT)
         swarm = tracker.peers(CONTENT)
         assert swarm.total == 1 and swarm.peers[0].peer == "p1" and swarm.peers[0].complete
-        assert tracker.leave("p1") == 1
+        assert SwarmClient(tracker).leave("p1") == 1
         assert tracker.remove("models/a") == (published.file,)
         assert tracker.status() == {}
         assert tracker.seen == 7 and tracker.endpoint == one.address
         with pytest.raises(NotFound, match="no lease"):
-            tracker.renew("p1")
+            SwarmClient(tracker).renew("p1")
         with pytest.raises(NotFound, match="no file"):
             tracker.lookup("models/a")
 
@@ -117,8 +118,11 @@ def test_lookup_by_content_takes_the_newest_version() -> None:
         (lambda t: t.lookup(b"short"), "5 bytes, expected the 32 bytes"),
         (lambda t: t.lookup(b""), "0 bytes, expected the 32 bytes"),
         (lambda t: t.list(limit=0), "limit is 0"),
-        (lambda t: t.join("p", "nowhere", CONTENT), "expected host:port"),
-        (lambda t: t.join("p", "h:1", CONTENT, lease_s=float("nan")), "lease_s is nan"),
+        (lambda t: SwarmClient(t).join("p", "nowhere", CONTENT), "expected host:port"),
+        (
+            lambda t: SwarmClient(t).join("p", "h:1", CONTENT, lease_s=float("nan")),
+            "lease_s is nan",
+        ),
         (lambda t: t.status("nowhere"), "expected host:port"),
         (lambda t: t.status(deadline_s=0), "deadline of 0 s"),
         (lambda t: t.status(deadline_s=float("inf")), "deadline of inf s"),
@@ -441,7 +445,9 @@ def test_a_short_election_timeout_shortens_the_default_silence(
     simulated_time, set_ms, config, pings, left_after_s
 ) -> None:
     def hello(line, request):
-        line.answer(request, {"ok": {"protocol": 1, "election_timeout_set_ms": set_ms}})
+        line.answer(
+            request, {"ok": {"protocol": 1, "release": SOFTWARE, "election_timeout_set_ms": set_ms}}
+        )
 
     script = fake.serve, fake.take_time(pings) if pings else fake.serve, fake.silent
     with (

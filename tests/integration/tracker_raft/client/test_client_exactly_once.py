@@ -14,6 +14,7 @@ from fake_tracker import FakeCluster, FakeTracker
 from quick_client import CONTENT, QUICK, client, publish
 from waiting import LIMIT_S
 
+from tracker_raft.client.swarm_client import SwarmClient
 from tracker_raft.client.transport.call import Call
 from tracker_raft.client.transport.deadline import Deadline
 from tracker_raft.client.transport.request_session import RequestSession
@@ -239,7 +240,7 @@ def test_reads_and_renewals_are_never_unknown() -> None:
     with FakeTracker(always=fake.silent) as one, client(one) as tracker:
         for call in (
             lambda: tracker.peers(CONTENT, deadline_s=0.2),
-            lambda: tracker.renew("p1", deadline_s=0.2),
+            lambda: SwarmClient(tracker).renew("p1", deadline_s=0.2),
             lambda: tracker.status(deadline_s=0.2),
         ):
             with pytest.raises(NoTracker):

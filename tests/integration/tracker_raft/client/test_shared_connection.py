@@ -253,7 +253,7 @@ def test_a_lease_leaves_a_clogged_connection(start, monkeypatch, cause):
                 serve(own, asked)
 
         one.always = clog
-        assert tracker.renew("a") == 1
+        assert SwarmClient(tracker).renew("a") == 1
         assert one.connections == 2 and not poll.done()
         wait_until(lambda: open_at(one) == 1, "the side connection is closed")
         line.write(frame[cut:])

@@ -80,7 +80,6 @@ SHAPES: dict[str, Message] = {
     "state": {"index": 64, "hash": "0" * 64},
     "forward": {"batch": 1, "left_ms": 10, "ops": (b"x",)},
     "answered": {"batch": 1, "runs": ((0, (0,), ({},)),)},
-    "forwarded": {"batch": 1, "replies": (({}, (0, 0)),)},
     "read": {"number": 1},
     "read_at": {"number": 1, "index": None},
     "probe": {"term": 1, "round": 1},
@@ -97,7 +96,6 @@ def cases() -> list[Message]:
         found += [{"type": kind, **{k: v for k, v in shape.items() if k != key}} for key in shape]
     nested = [
         ("answered", "runs", 3),
-        ("forwarded", "replies", 2),
         ("append_entries", "entries", 3),
     ]
     for kind, key, width in nested:

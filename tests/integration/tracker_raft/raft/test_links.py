@@ -407,7 +407,7 @@ def test_the_hello_is_what_the_document_shows() -> None:
     text = (Path(__file__).resolve().parents[4] / "docs/internals/tracker-protocol.md").read_text(
         "utf-8"
     )
-    for word in (*hello(), "ping", "forward", "forwarded", "read_at", "probed", "next_node_idx"):
+    for word in (*hello(), "ping", "forward", "answered", "read_at", "probed", "next_node_idx"):
         assert f'"{word}"' in text, word
     assert msgpack.version >= (1, 0, 8)
 

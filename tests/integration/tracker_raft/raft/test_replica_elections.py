@@ -10,6 +10,7 @@ from replica_driver import WAIT_S, Node, cluster, leader_of, story, until
 
 from tracker_raft import versions
 from tracker_raft.server import admin
+from tracker_raft.versions import SERVED
 
 
 @story
@@ -89,10 +90,10 @@ async def test_the_version_stays_while_one_member_is_old(tmp_path: Path) -> None
     async with cluster(tmp_path, 3) as nodes:
         for node in nodes:
             of = node.links.newest_version
-            node.links.newest_version = lambda name, of=of: 1 if name == "n3" else of(name)
+            node.links.newest_version = lambda name, of=of: SERVED if name == "n3" else of(name)
         old = next(node for node in nodes if node.name == "n3")
-        old.links.newest_version = lambda name: 1
+        old.links.newest_version = lambda name: SERVED
         leader: Node = await leader_of(nodes)
         for _ in range(5):
             await leader.write()
-        assert [node.machine.version for node in nodes] == [1, 1, 1]
+        assert [node.machine.version for node in nodes] == [SERVED] * 3

@@ -239,7 +239,7 @@ def test_a_stranger_is_told_nothing_about_the_trackers(tmp_path: Path) -> None:
         nobody = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         nobody.check_hostname, nobody.verify_mode = False, ssl.CERT_NONE
         client = await tracker.connect(tls=nobody)
-        client.send({**HELLO, "features": ["members"]})
+        client.send({**HELLO, "features": ["members", "wide_tags"]})
         assert await client.reply() == {"id": 0, "ok": {"protocol": 1}}
         with patch.object(tracker.server, "members_index", lambda: 77):
             await tracker.server._notify_members()

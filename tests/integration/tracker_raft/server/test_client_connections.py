@@ -333,7 +333,7 @@ def test_a_write_before_the_hello_is_not_told_busy() -> None:
 
 
 @pytest.mark.parametrize("features", [["members"], [], ["other"]])
-def test_members_are_told_unasked_to_who_takes_it_and_to_nobody_else(features: object) -> None:
+def test_members_are_told_unasked_to_who_takes_it_and_to_nobody_else(features: list[str]) -> None:
     """Broken: who only waits does not learn of new trackers; or a client of an older release takes
     for a reply what it did not ask for."""
 
@@ -341,7 +341,12 @@ def test_members_are_told_unasked_to_who_takes_it_and_to_nobody_else(features: o
         server = await host.loop.create_server(lambda: ClientConnection(host), "127.0.0.1", 0)
         port = server.sockets[0].getsockname()[1]
         client = Client(*await asyncio.open_connection("127.0.0.1", port))
-        hello = {"id": 0, "op": "hello", "protocol": PROTOCOL_VERSION, "features": features}
+        hello = {
+            "id": 0,
+            "op": "hello",
+            "protocol": PROTOCOL_VERSION,
+            "features": [*features, "wide_tags"],
+        }
         client.send(hello)
         await client.reply()
         host.index = 7

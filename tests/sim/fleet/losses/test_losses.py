@@ -37,9 +37,8 @@ def test_a_push_may_build_on_the_version_that_its_keep_drops(fleet):
     assert (listed(world), world.versions["m", 4].files) == ([3, 4], model(0, more=b"x"))
 
 
-@pytest.mark.parametrize("version", [8, NEWEST])
-def test_keep_applies_only_with_a_push_that_publishes(fleet, version):
-    world = fleet(None, version=version)
+def test_keep_applies_only_with_a_push_that_publishes(fleet):
+    world = fleet(None)
     for number in range(2):
         push(world, model(number), keep=2)
     assert isinstance(attempt(world, model(2), keep=1, expect=1).error, Conflict)

@@ -16,16 +16,15 @@ CONTENTS = [number.to_bytes(32) for number in range(250)]
 ADDRESS = "10.0.0.1:1"
 
 
-@pytest.mark.parametrize(("version", "joins"), [(8, {"join_many": 3}), (7, {"join": 250})])
-def test_a_whole_store_is_announced_in_batches_where_the_trackers_can(version, joins):
-    runner, trackers = VirtualRunner(), MachineClient(version=version)
+def test_a_whole_store_is_announced_in_batches():
+    runner, trackers = VirtualRunner(), MachineClient()
     trackers.stop_clock()
     lease = PeerLease(trackers, "p", ADDRESS, scope=Scope(runner))
     for content in CONTENTS:
         lease.join_later(content)
     assert lease.unlisted() == set(CONTENTS)
     runner.advance(1)
-    assert Counter(one.op for one in trackers.operations).items() >= joins.items()
+    assert Counter(one.op for one in trackers.operations)["join_many"] == 3
     assert not lease.unlisted()
     assert all(trackers.peers(one).peers[0].complete for one in CONTENTS)
 
@@ -46,11 +45,13 @@ def test_a_batch_that_continues_a_lease_opens_no_new_one():
     assert not trackers.peers(CONTENTS[0]).peers
 
 
-def test_a_peer_renews_its_lease_itself_only_when_heartbeats_stop():
+def test_a_peer_renews_its_lease_itself_only_when_heartbeats_stop(monkeypatch):
     runner, trackers, renewed_s = VirtualRunner(), MachineClient(), []
     trackers.stop_clock()
     scope = Scope(runner)
-    SwarmClient(trackers).renew = lambda *_, **__: renewed_s.append(scope.now_s()) or 40.0
+    monkeypatch.setattr(
+        SwarmClient, "renew", lambda *_, **__: renewed_s.append(scope.now_s()) or 40.0
+    )
     lease = PeerLease(trackers, "p", ADDRESS, scope=scope)
     lease.join(CONTENTS[0], complete=True)
     for _ in range(10):

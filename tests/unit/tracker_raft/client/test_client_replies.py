@@ -15,6 +15,7 @@ import pytest
 from tracker_raft.client import tracker_client
 from tracker_raft.client.calls import membership, watch
 from tracker_raft.client.decoding import read_reply
+from tracker_raft.client.swarm_client import SwarmClient
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.requester import Requester
 from tracker_raft.client.transport.rotation import ENDPOINTS_MAX, Rotation
@@ -84,9 +85,9 @@ METHODS: dict[str, tuple[Body, Callable[[Answering], object]]] = {
     "lookup_all": ({"files": (FILE,)}, lambda c: c.lookup_all(CONTENT)),
     "list": ({"files": (FILE,), "more": False}, lambda c: c.list()),
     "remove": ({"removed": (FILE,)}, lambda c: c.remove("models/a")),
-    "join": ({"lease_ms": 5}, lambda c: c.join("p1", "127.0.0.1:1", CONTENT)),
-    "leave": ({"left": 1}, lambda c: c.leave("p1")),
-    "renew": ({"lease_ms": 5}, lambda c: c.renew("p1")),
+    "join": ({"lease_ms": 5}, lambda c: SwarmClient(c).join("p1", "127.0.0.1:1", CONTENT)),
+    "leave": ({"left": 1}, lambda c: SwarmClient(c).leave("p1")),
+    "renew": ({"lease_ms": 5}, lambda c: SwarmClient(c).renew("p1")),
     "peers": ({"peers": (PEER,), "total": 1}, lambda c: c.peers(CONTENT)),
     "tag": ({"file": FILE, "before": 0, "changed": True}, lambda c: c.tag("a", "stable", 1)),
     "untag": ({"file": FILE}, lambda c: c.untag("a", "stable")),
@@ -345,4 +346,4 @@ def test_the_place_of_a_reply_is_one_or_none(odd: Any) -> None:
 def test_the_tables_name_what_is_there() -> None:
     """Broken: a method is renamed and its row tries nothing."""
     for method in METHODS:
-        assert callable(getattr(tracker_client.TrackerClient, method))
+        assert hasattr(tracker_client.TrackerClient, method) or hasattr(SwarmClient, method)

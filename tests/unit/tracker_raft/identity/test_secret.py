@@ -43,7 +43,7 @@ MISTAKES = {
     "a path as text": ("~/cluster.secret", "the name of a file"),
     "itself as a path": (Path(SECRET), "is the secret itself"),
     "a missing file": (Path("/nowhere/secret"), "No such file"),
-    "binary data": (b"\xff\x00\x80", "is not that of a cluster"),
+    "binary data": (b"\xff\x00\x80", "is not UTF-8"),
 }
 
 

@@ -87,7 +87,7 @@ def test_what_the_machine_runs_needs_a_handler(decorate):
 
 @pytest.mark.parametrize(
     ("cls", "error"),
-    [(Tag, "two handlers"), (Ping, "not a"), (declare(**WHOLE), "commands.py")],
+    [(Tag, "two handlers"), (Ping, "not a"), (declare(**WHOLE), "operation_list.py")],
 )
 def test_a_handler_is_the_only_one_of_a_listed_operation(cls, error):
     """Broken: a handler replaces another, or is never called."""

@@ -18,7 +18,7 @@ class Clock:
         self.wall_s = self.cpu_s = 50.0
         self.cpu_asked = 0
         self.called: list[Callable[[], None]] = []
-        self.last: list[Callable[[], None]] = []
+        self.soon: list[Callable[[], None]] = []
         self.rounds: Any = RoundBudget(self)  # type: ignore[arg-type]
         self.served: list[Handled] = []
         monkeypatch.setattr("time.thread_time", self._cpu)
@@ -31,10 +31,7 @@ class Clock:
         return self.wall_s
 
     def call_soon(self, callback: Callable[[], None]) -> None:
-        self.called.append(callback)
-
-    def call_last(self, callback: Callable[[], None]) -> None:
-        self.last.append(callback)
+        self.soon.append(callback)
 
     def call_at(self, when_s: float, callback: Callable[[], None]) -> None:
         assert when_s <= self.wall_s
@@ -45,8 +42,8 @@ class Clock:
         self.cpu_s += cpu_s
 
     def next_round(self) -> None:
-        last, self.last = self.last, []
-        for callback in last:
+        soon, self.soon = self.soon, []
+        for callback in soon:
             callback()
         called, self.called = self.called, []
         for callback in called:
@@ -373,7 +370,7 @@ def test_all_that_answered_in_a_round_are_flushed_by_one_call(
         for one in some:
             connection: Any = one
             rounds.flush_later(connection)
-        assert len(clock.last) == 1 and {one.flushed for one in some} < {0, 1}
+        assert len(clock.soon) == 1 and {one.flushed for one in some} < {0, 1}
         clock.next_round()
     assert [one.flushed for one in some] == [2] * 5
 

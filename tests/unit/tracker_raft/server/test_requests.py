@@ -23,7 +23,6 @@ from tracker_raft.errors import (
     P2PError,
     UnknownOperation,
 )
-from tracker_raft.fleet.protocol.copies import KeepVersion, RegisterAgent
 from tracker_raft.fleet.protocol.placements import AddPlacement
 from tracker_raft.machine.tables import DECODER
 from tracker_raft.node.tracker import TrackerServices
@@ -44,7 +43,7 @@ from tracker_raft.server.server import Server
 from tracker_raft.server.time_slices import RoundBudget
 from tracker_raft.support.boundary import Boundary
 from tracker_raft.support.checks import INTEGER_MAX
-from tracker_raft.versions import NEWEST, OLDEST, SIGNED_SINCE, WIDE_LABELS_SINCE
+from tracker_raft.versions import NEWEST, OLDEST, SERVED
 
 ANY = st.none() | st.booleans() | st.integers() | st.text(max_size=3) | st.just((1,))
 NUMBERS = st.sampled_from([1, 2, 7, 2**63 - 1]) | st.sampled_from([0, -1, 2**63, True, 1.0, "1"])
@@ -156,7 +155,7 @@ class Asked:
         return numbers, DECODER.parse(body, ROWS_SINCE), deadline_s, word
 
 
-OLD, NEW = Asked(ROWS_SINCE - 1), Asked(ROWS_SINCE)
+OLD, NEW = Asked(ROWS_SINCE - 1), Asked(SERVED)
 
 
 @pytest.mark.full
@@ -171,20 +170,23 @@ def test_a_publish_by_the_short_way_is_the_same_publish(
     assert NEW.outcome(message) == OLD.outcome(message)
 
 
-def test_a_publish_is_an_array_only_where_all_read_it() -> None:
-    """Broken: a tracker that is not upgraded yet reads garbage, and all of the entry is lost."""
+def test_a_publish_is_logged_as_an_array() -> None:
     publish = Publish("a", bytes(32), 1, 1, 1 << 16)
-    message = {"id": 1, **publish.to_wire(), "session": 3, "seq": 2, "low": 1}
-    bodies = []
-    for asked in (OLD, NEW):
-        asked.outcome(message)
-        ((packed, _, _),) = asked.given
-        bodies.append(unpack_operation(packed)[3])
-    assert bodies == [publish.to_wire(), ("publish", "a", bytes(32), 1, 1, 1 << 16)]
+    NEW.outcome({"id": 1, **publish.to_wire(), "session": 3, "seq": 2, "low": 1})
+    ((packed, _, _),) = NEW.given
+    assert unpack_operation(packed)[3] == ("publish", "a", bytes(32), 1, 1, 1 << 16)
 
 
-def test_signatures_are_logged_where_all_store_them() -> None:
-    """Broken: during an upgrade trackers of two releases have different states."""
+@pytest.mark.parametrize("version", range(OLDEST, SERVED))
+def test_no_write_is_logged_while_a_replica_might_drop_a_field(version) -> None:
+    for operation in Publish("a", bytes(32), 1, 1, 1 << 16), AddPlacement("a", "gpu=NVIDIA H200"):
+        asked = Asked(version)
+        refusal = asked.outcome({"id": 1, **operation.to_wire(), "session": 3, "seq": 2, "low": 1})
+        assert f"writes need {SERVED}" in str(refusal)
+        assert asked.given == []
+
+
+def test_signatures_are_logged() -> None:
     publish = Publish("a", bytes(32), 1, 1, 1 << 16, signature=SIGNED)
     many = PublishMany.of([NewFile("a", bytes(32), 1, 1, 1 << 16)])
     signed = replace(many, signer=SIGNED[:SIGNER_BYTES], signatures=bytes(80), versions=(7,))
@@ -194,26 +196,10 @@ def test_signatures_are_logged_where_all_store_them() -> None:
         Remove("a@v2", SIGNED),
         Tag("a", "t", 1, 0, SIGNED),
     )
-    for asked, kept in ((OLD, False), (NEW, False), (Asked(SIGNED_SINCE), True)):
-        for operation in operations:
-            asked.outcome({"id": 1, **operation.to_wire(), "session": 3, "seq": 2, "low": 1})
-            ((packed, _, _),) = asked.given
-            assert (SIGNED[:SIGNER_BYTES] in packed) is kept
-            assert kept or "versions" not in unpack_operation(packed)[3]
-
-
-def test_wide_labels_are_logged_only_where_all_decode_them() -> None:
-    """Broken: a tracker that is not upgraded yet refuses an entry that the others apply."""
-    for operation in (
-        AddPlacement("a", "gpu=NVIDIA H200"),
-        KeepVersion("a", on="site=zürich"),
-        RegisterAgent("p", "h", "site=zürich", run=1),
-    ):
-        message = {"id": 1, **operation.to_wire(), "session": 3, "seq": 2, "low": 1}
-        assert "need 4" in str(Asked(WIDE_LABELS_SINCE - 1).outcome(message))
-        asked = Asked(WIDE_LABELS_SINCE)
-        asked.request(message)
-        assert len(asked.given) == 1
+    for operation in operations:
+        NEW.outcome({"id": 1, **operation.to_wire(), "session": 3, "seq": 2, "low": 1})
+        ((packed, _, _),) = NEW.given
+        assert SIGNED[:SIGNER_BYTES] in packed
 
 
 @pytest.mark.parametrize("applied", range(OLDEST, NEWEST))
@@ -258,7 +244,7 @@ def test_a_tracker_that_cannot_catch_up_logs_no_unsigned_write() -> None:
 def test_a_signature_from_the_future_is_refused() -> None:
     """Broken: one publisher with a wrong clock, or a bad one, keeps all others from the name."""
     late = Signature(2**63, bytes(16), bytes(32), 1, bytes(64)).packed()
-    asked = Asked(SIGNED_SINCE)
+    asked = Asked(SERVED)
     for operation in (
         Publish("a", bytes(32), 1, 1, 1 << 16, signature=late),
         Remove("a@v2", late),
@@ -271,7 +257,7 @@ def test_a_signature_from_the_future_is_refused() -> None:
 
 def test_a_write_that_waited_for_a_new_role_needs_no_second_proof() -> None:
     """Broken: whoever gets a role cannot use it in a session that is proven already."""
-    asked = Asked(ROWS_SINCE)
+    asked = Asked(SERVED)
     asked.connection.actor, asked.connection.proven = SimpleNamespace(key="k"), {3: None}
     refusals = [Forbidden("no role yet"), None]
     asked.replica.machine.refusal = lambda actor, names: refusals.pop(0)
@@ -354,7 +340,7 @@ def test_no_leader_says_that_the_disk_of_this_tracker_is_full() -> None:
 
 def test_a_connection_opens_a_few_request_sessions_at_a_time() -> None:
     """Broken: one connection has the log full of sessions, and the writes of others wait behind."""
-    asked = Asked(ROWS_SINCE)
+    asked = Asked(SERVED)
     sinks: list[Any] = []
     asked.replica.submit = lambda packed, deadline_s, sink, **options: sinks.append(sink)
     message = {"id": 1, "op": "open_session"}
@@ -376,7 +362,7 @@ def test_a_page_of_a_listing_is_short_while_clients_wait(
 ) -> None:
     """Broken: each listing takes longer than a round, and everybody waits; or a quiet tracker needs
     five requests for what is one."""
-    asked = Asked(ROWS_SINCE)
+    asked = Asked(SERVED)
     monkeypatch.setattr(RoundBudget, "crowded", waiting)
     long: list[object] = []
     asked.server.rounds.note_long = lambda: long.append(1)  # type: ignore[method-assign]

@@ -2,10 +2,8 @@
 
 * Hosts: :mod:`.placements` says what they should have and how far they are, and :mod:`.copies`
   what they hold.
-* Pushes: :mod:`.staging` has their steps.
-* Rollouts: :mod:`.turns` asks for the permission to switch, and :mod:`.steering` skips a host or
+* Rollouts: :mod:`.turns` reads and retries their switches, and :mod:`.steering` skips a host or
   goes back. :mod:`.releases` reads their history.
 
-A client loads each module at the first use of its methods. Those import the logic of waits and
-undos when they need it.
+The methods import the logic of waits and undos when they need it.
 """

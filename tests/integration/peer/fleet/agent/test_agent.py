@@ -26,8 +26,8 @@ from peer_world import QUICK, Gate, small_pieces
 from waiting import bytes_at, wait_until
 
 from peer import Cancelled, Fetched, NoSource, Peer, Progress
+from peer.assembly.fetching_peer import parts_of
 from peer.cli.group import main
-from peer.fetching_peer import parts_of
 from peer.fleet.agent import fetches, heartbeat, plan
 from peer.fleet.agent.ownership import listening, owned
 from peer.fleet.agent_socket.connection import LocalAgent
@@ -728,17 +728,3 @@ def test_listing_a_version_is_no_cancelled_fetch(trackers: MachineClient, tmp_pa
         assert peer.list_files("a").size == 1000
         outcomes = parts_of(peer).fetcher.sources.counters.outcomes
         assert outcomes["complete"] == sum(outcomes.values()) == 1
-
-
-def test_the_released_internal_methods_of_a_peer_still_work(
-    trackers: MachineClient, tmp_path: Path
-) -> None:
-    """Broken: a program that calls them fails. The product no longer does, and would not notice."""
-    shared = made(tmp_path / "a", 1000)
-    with peer_of(trackers, agent=False) as giver, peer_of(trackers, agent=False) as peer:
-        content = giver.share(tmp_path / "a", "a").content
-        assert peer.index(content, None).file("").size == 1000
-        with peer.open_content(content, "", None, on_demand=True) as file:
-            assert file.read() == shared
-        assert parts_of(peer).fetcher is parts_of(peer).fetcher
-        assert not giver.unlisted()

@@ -2,10 +2,8 @@
 
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from types import SimpleNamespace
 
 import pytest
-from fake_client import FakeClient
 from fake_tracker import FakeTracker, silent
 from fleet.agent_world import running_agent, socket_directory
 from machine_client import MachineClient
@@ -13,7 +11,6 @@ from patient import patient_client
 from waiting import LIMIT_S, wait_until
 
 from peer import Cancelled, Peer
-from tracker_raft.errors import BadRequest, NotFound, UnknownOperation
 from tracker_raft.fleet.protocol.placements import RolloutState
 
 NEEDED = "publish", "lookup", "join", "leave", "renew", "peers"
@@ -23,27 +20,6 @@ NEEDED = "publish", "lookup", "join", "leave", "renew", "peers"
 def file(tmp_path):
     (tmp_path / "file").write_bytes(b"weights")
     return tmp_path / "file"
-
-
-def test_a_foreign_client_needs_six_methods(tmp_path, file):
-    whole = FakeClient()
-    client = SimpleNamespace(**{name: getattr(whole, name) for name in NEEDED})
-    with (
-        socket_directory() as sockets,
-        running_agent(tmp_path / "store", client, sockets / "a") as agent,
-        Peer(client=client, agent=str(agent.socket)) as peer,
-        Peer(client=client, agent=False) as sharing,
-    ):
-        sharing.share(file, "m")
-        fetched = peer.fetch("m", tmp_path / "copy")
-        assert fetched.by_agent and fetched.path.read_bytes() == b"weights"
-        for unknown in ("other", "0123456789abcdef"):
-            with pytest.raises(NotFound):
-                peer.fetch(unknown, tmp_path / "nothing")
-        with pytest.raises(UnknownOperation, match="has no publish_many"):
-            sharing.trackers.publish_many([])
-        with pytest.raises(BadRequest, match="SimpleNamespace, expected TrackerClient"):
-            _ = peer.client
 
 
 def test_an_agent_follows_a_placed_name_at_cluster_version_3(tmp_path, file):

@@ -13,7 +13,7 @@ from peer_world import QUICK
 from waiting import wait_until
 
 from peer import Peer
-from peer.fetching_peer import parts_of
+from peer.assembly.fetching_peer import parts_of
 from peer.fleet.agent import labels_file
 from tracker_raft.fleet.protocol.agents import parse_labels
 from tracker_raft.versions import NEWEST

@@ -10,11 +10,10 @@ from store_driver import PIECE
 
 from peer.fleet.agent.guard import TrackerGuard, note_holder
 from peer.fleet.store.store import ContentStore
-from tracker_raft.errors import LocalError, NoTracker, UnknownOperation, Unsupported
+from tracker_raft.errors import LocalError, NoTracker
 from tracker_raft.fleet.client.agent_client import AgentClient
 from tracker_raft.protocol.files import Publish
 from tracker_raft.protocol.retention import Tag
-from tracker_raft.protocol.swarm import Join
 
 
 @pytest.fixture
@@ -72,18 +71,6 @@ def test_a_store_does_not_count_on_its_own_former_id(store, client):
     AgentClient(client).report_agent("renamed", host="renamed", run=1)
     note_holder(store.directory, "renamed")
     assert TrackerGuard(store.directory, client).release([tagged]) == {tagged}
-
-
-@pytest.mark.parametrize(("other", "is_agent", "stays"), [("a", 1, 0), ("a", 0, 1), ("c", 1, 1)])
-def test_before_version_4_the_lowest_agent_keeps_it(store, client, other, is_agent, stays):
-    client.refused["ranks"] = UnknownOperation("ranks")
-    client.refused["release_copies"] = Unsupported("the cluster is at version 3")
-    tagged = add_tagged(store, client)
-    client.call(Join(other, "127.0.0.1:1", tagged, complete=True))
-    if is_agent:
-        AgentClient(client).report_agent(other, host=other)
-    add(store), add(store)
-    assert (tagged in stored(store)) == stays
 
 
 @pytest.mark.parametrize("limit_bytes", [None, 2 * PIECE])

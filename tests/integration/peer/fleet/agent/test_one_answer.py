@@ -13,7 +13,7 @@ from signing_team import Team
 from waiting import LIMIT_S, wait_until
 
 import peer
-from peer.fetching_peer import parts_of
+from peer.assembly.fetching_peer import parts_of
 from peer.files.source.scan import scan
 from peer.fleet.agent.guard import note_holder
 from peer.fleet.agent.paths import PlacedPaths
@@ -120,7 +120,7 @@ def test_other_references_and_fresh_calls_get_what_the_trackers_name(host):
 
 
 def test_a_job_that_bypasses_the_agent_gets_the_same(host):
-    settings = host.job.settings
+    settings = parts_of(host.job).settings
     with peer.Peer(settings=settings, agent=False) as alone:
         fetched = alone.fetch(TAG, host.site.directory / "alone")
     assert (fetched.content, events.of_fetched(fetched)["tag_version"]) == (host.one.content, 2)
@@ -208,7 +208,7 @@ def test_the_given_signer_is_checked_for_the_version_of_the_link(tmp_path, monke
 
 def test_a_follower_without_a_token_gets_the_version_of_the_link(host):
     to, client = host.site.directory / "followed", host.site.trackers
-    with closing(blocking.follow(TAG, to, peer=host.job, client=client)) as versions:
+    with closing(blocking.follow(TAG, to, peer=parts_of(host.job), client=client)) as versions:
         assert next(versions).content == host.one.content
 
 
@@ -216,7 +216,7 @@ def test_a_follower_gets_each_move_of_the_link(host):
     stop, seen = threading.Event(), []
     to, client = host.site.directory / "followed", host.site.trackers
     versions = blocking.follow(
-        TAG, to, peer=host.job, client=client, cancel=stop, on_version=seen.append
+        TAG, to, peer=parts_of(host.job), client=client, cancel=stop, on_version=seen.append
     )
     with closing(versions):
         assert next(versions).tag_version == 2

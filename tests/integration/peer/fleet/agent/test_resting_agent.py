@@ -21,7 +21,7 @@ from peer_world import QUICK
 from waiting import LIMIT_S, bytes_at, wait_until
 
 from peer import Peer
-from peer.fetching_peer import parts_of
+from peer.assembly.fetching_peer import parts_of
 from peer.fleet.agent import agent, copy_reports, labels_file, paths, signers, tending
 from peer.fleet.agent_socket.connection import LocalAgent
 from peer.fleet.store import watch

@@ -16,7 +16,7 @@ from peer_world import QUICK, Gate
 from waiting import wait_until
 
 from peer import Cancelled, Peer
-from peer.fetching_peer import parts_of
+from peer.assembly.fetching_peer import parts_of
 from peer.fleet.fetching import early_copy, through_agent
 from peer.fleet.store import copying
 from peer.fleet.store.store import ContentStore

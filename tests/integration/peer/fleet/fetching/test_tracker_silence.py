@@ -8,9 +8,9 @@ from gateways.adapters import Mirror, site_in
 from waiting import wait_until
 
 from peer import Peer
+from peer.assembly.fetching_peer import parts_of
 from peer.fetching import resolver
 from peer.fetching.resolver import OUTAGE_PATIENCE_S, PATIENCE_S, RESERVE_S, SILENCE_S
-from peer.fetching_peer import parts_of
 from peer.fleet.agent_socket.location import silence_beside
 from peer.fleet.fetching import tracker_silence
 from peer.fleet.fetching.tracker_silence import UNASKED_MAX_S, UNASKED_MIN_S, TrackerSilence

@@ -23,6 +23,7 @@ from peer_world import QUICK, small_pieces
 from waiting import wait_until
 
 from peer import Peer
+from peer.assembly.fetching_peer import parts_of
 from peer.fetching import hedged, resolver, short_ids
 from peer.fleet.agent_socket import location as agent_location
 from peer.fleet.agent_socket import silence
@@ -117,7 +118,9 @@ def test_each_call_works_without_trackers(world: World, with_agent: bool) -> Non
         assert part.bytes_resumed == part.bytes == 3
         assert world.job.fetch(world.content, f"{world.directory}/in/").path.name == "m"
         to = world.directory / "followed"
-        versions = blocking.follow("m", to, peer=world.job, client=world.trackers, link=True)
+        versions = blocking.follow(
+            "m", to, peer=parts_of(world.job), client=world.trackers, link=True
+        )
         assert (next(versions).path / "weights").stat().st_nlink > 1
 
 
@@ -280,7 +283,7 @@ def test_an_update_without_link_shares_no_file_with_the_store(world: World, is_n
     def bring(**options) -> None:
         if follows:
             to, peer = world.directory / "job", world.job
-            run = blocking.follow("m", to, peer=peer, client=world.trackers, **options)
+            run = blocking.follow("m", to, peer=parts_of(peer), client=world.trackers, **options)
             world.trackers.away = True  # this stand-in cannot be watched
             with closing(run):
                 next(run)

@@ -7,6 +7,7 @@ import os
 import random
 
 import pytest
+from fleet.agent_world import pushing
 from origins.origin_world import NAME, quick_world
 from origins.registries import LAYER, Registry, basic
 
@@ -44,7 +45,9 @@ def at(registry, reference):
 
 def publish(world, registry, url=None, allowed=None):
     allowed = [registry.entry] if allowed is None else allowed
-    return UrlPublication(world.peer(*allowed), PushRequest("", NAME), url or registry.tag).run()
+    return UrlPublication(
+        pushing(world.peer(*allowed)), PushRequest("", NAME), url or registry.tag
+    ).run()
 
 
 def files_in(top):
@@ -111,7 +114,7 @@ def test_a_corrupt_layer_is_never_published(world, registry, tmp_path, monkeypat
             world.end_claims()
         return claim_part(name, reader, **options)
 
-    monkeypatch.setattr(world.client, "claim_part", without_the_wait)
+    monkeypatch.setattr(OriginClient, "claim_part", staticmethod(without_the_wait))
     registry.corrupt.add(registry.add_artifact(REPO, "v1", {"a": b"123"}).layers[0])
     publish(world, registry)
     with pytest.raises(OriginError, match="another hash"):

@@ -7,7 +7,7 @@ from contextlib import ExitStack, closing
 from copy import replace
 
 import pytest
-from fleet.agent_world import running_agent, socket_directory
+from fleet.agent_world import pushing, running_agent, socket_directory
 from origins.origin_server import OriginServer
 from origins.origin_world import NAME, quick_world
 from waiting import wait_until
@@ -46,7 +46,9 @@ def publish(world, **terms):
     """Each run has an empty home."""
     world.patch.setenv("P2P_STATE_DIR", str(world.directory / f"state{next(world.numbers)}"))
     with world.peer(world.url) as peer:
-        return urls.UrlPublication(peer, PushRequest("", NAME, "t", **terms), world.url).run()
+        return urls.UrlPublication(
+            pushing(peer), PushRequest("", NAME, "t", **terms), world.url
+        ).run()
 
 
 def fetched(world):
@@ -94,7 +96,7 @@ def test_the_users_hash_does_not_prove_that_the_origin_still_has_the_file(world)
     def run():
         with world.peer(world.url) as peer:
             request, digest = PushRequest("", NAME, "t"), hashlib.sha256(ONE).digest()
-            urls.UrlPublication(peer, request, world.url, sha256=digest).run()
+            urls.UrlPublication(pushing(peer), request, world.url, sha256=digest).run()
 
     run()
     world.server.data = TWO

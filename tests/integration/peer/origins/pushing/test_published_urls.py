@@ -4,9 +4,11 @@ import random
 from copy import replace
 
 import pytest
+from fleet.agent_world import pushing
 from origins.origin_world import NAME, quick_world
 
 from peer import NoSource
+from peer.assembly.fetching_peer import parts_of
 from peer.fleet.pushing.request import PushRequest
 from peer.origins import last_resort, rereading, spool
 from peer.origins.pushing.urls import UrlPublication
@@ -29,7 +31,9 @@ def world(tmp_path, monkeypatch):
 
 
 def publish(world, **terms):
-    return UrlPublication(world.new(), PushRequest("", NAME, **terms), world.top.as_uri()).run()
+    return UrlPublication(
+        pushing(world.new()), PushRequest("", NAME, **terms), world.top.as_uri()
+    ).run()
 
 
 def test_only_changed_files_make_the_next_version(world):
@@ -99,7 +103,7 @@ def test_other_bytes_at_the_origin_are_refused(world, knows_the_manifest):
     peer = world.new()
     if knows_the_manifest:
         peer.list_files(NAME)
-        peer.sources.origins.known.spools.clear()
+        parts_of(peer).fetcher.sources.origins.known.spools.clear()
     (world.top / "a").write_bytes(DATA[::-1])
     with pytest.raises(NoSource, match="no longer has the files of"):
         world.fetch(peer)
@@ -117,8 +121,15 @@ def test_a_program_without_an_agent_lists_and_opens_it(world, tag):
 def test_all_transfers_of_a_peer_pass_one_limit(world, monkeypatch):
     publish(world)
     peer, counted = world.new(), []
-    monkeypatch.setattr(peer.sources.pool.down, "wait", lambda size, _: counted.append(size))
-    world.fetch(peer, on_start=lambda one: counted.append(one.down is not peer.sources.pool.down))
+    monkeypatch.setattr(
+        parts_of(peer).fetcher.sources.pool.down, "wait", lambda size, _: counted.append(size)
+    )
+    world.fetch(
+        peer,
+        on_start=lambda one: counted.append(
+            one.down is not parts_of(peer).fetcher.sources.pool.down
+        ),
+    )
     assert sum(counted) == len(DATA)
 
 

@@ -5,12 +5,13 @@ from contextlib import ExitStack, contextmanager
 from unittest.mock import Mock
 
 import pytest
-from fleet.agent_world import running_agent, socket_directory
+from fleet.agent_world import pushing, running_agent, socket_directory
 from origins.origin_world import NAME, quick_world
 from origins.registries import Registry
 from waiting import wait_until
 
 from bench.harness.hub import FakeHub
+from peer.assembly.fetching_peer import parts_of
 from peer.files.partials.piece_files import PieceFiles
 from peer.fleet.agent.causes import code_of
 from peer.fleet.pushing import run, served
@@ -52,7 +53,7 @@ def world(request, tmp_path, monkeypatch):
 
 def publish(world, tag="stable", **terms):
     with world.peer(world.allowed) as peer:
-        return UrlPublication(peer, PushRequest("", NAME, tag, **terms), world.url).run()
+        return UrlPublication(pushing(peer), PushRequest("", NAME, tag, **terms), world.url).run()
 
 
 def fetched(world, *, has_access):
@@ -131,7 +132,7 @@ def test_a_seeder_that_only_the_trackers_list_is_no_copy(world, monkeypatch):
     monkeypatch.setattr(served, "ANSWER_S", 0.1)
     share_and_leave(world)
     (other := world.peer()).listen()
-    address = str(other.sources.service.local_address)
+    address = str(parts_of(other).fetcher.sources.service.local_address)
     SwarmClient(world.client).join(
         "dead", address, world.client.lookup(NAME).content, complete=True
     )

@@ -13,7 +13,7 @@ from contextlib import closing
 from copy import replace
 
 import pytest
-from fleet.agent_world import running_agent, socket_directory
+from fleet.agent_world import pushing, running_agent, socket_directory
 from fsspec.asyn import AsyncFileSystem
 from origins.origin_world import NAME, quick_world
 from waiting import LIMIT_S, wait_until
@@ -69,7 +69,9 @@ def publish(world, url="", tag="stable", sha256=b"", **terms):
     url = url or world.top.as_uri()
     world.read.clear()
     with world.peer(url) as peer:
-        return UrlPublication(peer, PushRequest("", NAME, tag=tag, **terms), url, sha256).run()
+        return UrlPublication(
+            pushing(peer), PushRequest("", NAME, tag=tag, **terms), url, sha256
+        ).run()
 
 
 def fetched(world):
@@ -288,7 +290,7 @@ def test_the_time_limit_ends_the_wait_for_a_silent_origin(world, monkeypatch, an
     try:
         with world.peer(url) as peer, pytest.raises(NotPushed, match="not read within"):
             request, limit = PushRequest("", NAME, tag=tag), Deadline(0.5, time.monotonic)
-            UrlPublication(peer, request, url, limit=limit).run()
+            UrlPublication(pushing(peer), request, url, limit=limit).run()
     finally:
         over.set()
     assert not [*world.client.files(), *world.client.origins()]
@@ -302,7 +304,7 @@ def test_a_cancelled_read_publishes_nothing(world):
         pytest.raises(Cancelled, match="nothing was published"),
         interrupted_by(cancel),
     ):
-        UrlPublication(peer, PushRequest("", NAME, tag="t"), world.server.url).run()
+        UrlPublication(pushing(peer), PushRequest("", NAME, tag="t"), world.server.url).run()
     assert not [*world.client.files()]
 
 

@@ -15,8 +15,8 @@ from further_cases import extended
 from live_shares import append, hashes_of, overwrite
 from reports import all_reported
 
+from peer.assembly.fetching_peer import parts_of
 from peer.content.manifest import parents_of
-from peer.fetching_peer import parts_of
 from peer.files.source import scan
 from peer.files.source.listing import walk
 from peer.files.source.selection import Selection

@@ -20,7 +20,7 @@ from peer_world import QUICK, Gate, no_source, small_pieces
 from waiting import LIMIT_S, wait_until
 
 from peer import Peer
-from peer.fetching_peer import parts_of
+from peer.assembly.fetching_peer import parts_of
 from peer.progress import Progress
 from peer.transfer.announce.invited import CONNECTING_HOST_MAX
 from peer.transfer.download.giving_up import LISTEN

@@ -14,7 +14,7 @@ from peer_world import no_source
 from waiting import wait_until
 
 from peer import Peer
-from peer.fetching_peer import parts_of
+from peer.assembly.fetching_peer import parts_of
 from peer.files.source import scan
 from peer.transfer.announce import publishing
 from tracker_raft.client.swarm_client import SwarmClient

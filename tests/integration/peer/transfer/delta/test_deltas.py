@@ -21,7 +21,7 @@ from peer_world import QUICK
 from waiting import wait_until
 
 from peer import Fetched, Peer
-from peer.fetching_peer import parts_of
+from peer.assembly.fetching_peer import parts_of
 from peer.transfer.delta import parts, receiving, sending, xor_patch
 from peer.transfer.delta.base import Base
 from peer.transfer.delta.matching import AnchorIndex
@@ -397,7 +397,9 @@ def test_a_sender_refuses_parts_that_do_not_fit(
     versions: Versions, count: int, wanted: list[parts.Part], error: str
 ) -> None:
     shared = versions.publisher.share(write(versions.directory / "f", bytes(5 * MB)), "m")
-    request = GetDelta(shared.record.content, 0, count, parts=(parts.encode_parts(wanted),) * count)
+    request = GetDelta(
+        shared.record.content, 0, count, parts=(parts.encode_parts(wanted),) * count, xor=True
+    )
     with Asker(shared.address) as asker, pytest.raises(Answered, match=error):
         asker.ask(request)
 

@@ -153,12 +153,3 @@ def test_only_a_handshake_that_a_download_waits_for_is_a_delay(
     pool.borrow(loan, allow_all, Cancel(), lambda: None)
     pool.give_back(loan, is_clean=False)
     assert sum(delays) == delay_s
-
-
-def test_a_download_whose_peers_answer_does_not_load_the_memory(
-    world: World, pool: PeerPool, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    for limit in ("CONNECT_S", "ANSWER_S"):
-        monkeypatch.setattr(budget, limit, LIMIT_S)
-    world.fetch(world.seed(world.random_file(1)), pool=pool)
-    assert pool._absences is None

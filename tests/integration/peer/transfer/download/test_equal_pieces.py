@@ -12,6 +12,7 @@ from waiting import wait_until
 
 from peer import Peer
 from peer.content.ranges import Ranges
+from peer.files.deliveries.incoming import IncomingFiles
 from peer.files.partials import writeback
 from peer.files.partials.equal_pieces import EqualPieces
 from peer.files.partials.piece_files import PieceFiles
@@ -76,14 +77,14 @@ def test_a_peer_that_has_only_the_later_copy_is_enough(source, tmp_path):
         if not held:
             service.announce()
 
-    finish, add = PieceFiles.finish, PartialService.add
+    finish, add = IncomingFiles.finish, PartialService.add
     with (
         Peer(client=trackers) as seeder,
         Peer(client=trackers, agent=False) as first,
         pytest.MonkeyPatch.context() as patch,
     ):
         seeder.share(source, "tree")
-        patch.setattr(PieceFiles, "finish", fetch_from_it)
+        patch.setattr(IncomingFiles, "finish", fetch_from_it)
         patch.setattr(PartialService, "add", announce_at_once)
         first.fetch("tree", tmp_path / "part", include=["c"])
     assert [one.read_bytes() for one in (tmp_path / "copy").iterdir()] == [DATA] * 3

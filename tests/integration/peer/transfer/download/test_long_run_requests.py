@@ -1,17 +1,14 @@
 """A download requests long runs only from a seeder that offers them."""
 
-from copy import replace
-
 import pytest
-from peer_world import PIECE, QUICK, world_in
+from peer_world import PIECE, world_in
 from tuning import tune
 
 from peer.transfer.swarm import scheduler
 from peer.transfer.upload.connection import UploadConnection
 
 
-@pytest.mark.parametrize(("limit", "longest"), [({}, 32), ({"run_bytes_max": 4 * PIECE}, 4)])
-def test_runs_grow_unless_the_seeder_has_lowered_its_limit(tmp_path, limit, longest):
+def test_runs_grow(tmp_path):
     counts, serve = [], UploadConnection._serve_run
 
     def counted(connection, number, request):
@@ -23,6 +20,6 @@ def test_runs_grow_unless_the_seeder_has_lowered_its_limit(tmp_path, limit, long
         patch.setattr(scheduler, "long_run_bytes", lambda *_: 32 * PIECE)  # at any speed
         patch.setattr(UploadConnection, "_serve_run", counted)
         source = world.random_file(300.5)
-        content = world.seed(source, limits=replace(QUICK, **limit))
+        content = world.seed(source)
         assert world.download(content).run().path.read_bytes() == source.read_bytes()
-    assert max(counts) == longest
+    assert max(counts) == 32

@@ -23,7 +23,6 @@ from peer.transfer.download.request import FetchRequest
 from peer.transfer.protocol.channel import Channel
 from peer.transfer.protocol.messages import GetManifest
 from peer.transfer.swarm.peers_needed import PIECES_PER_PEER
-from peer.transfer.upload import connection as upload
 from peer.transfer.upload import history
 from peer.transfer.upload.history import ManifestHistory
 
@@ -137,17 +136,6 @@ def test_a_sender_without_the_base_sends_the_whole(lab: Lab, bob: Peer, answers:
         lab.publish("other")
         lab.fetch(bob, first)
     assert answers == [(0, len(first.encode())), (1, len(first.encode()))]
-
-
-def test_no_base_is_named_to_a_peer_without_the_feature(
-    lab: Lab, bob: Peer, answers: Answers, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr(upload, "FEATURES", [*{*upload.FEATURES} - {"difference"}])
-    lab.publish("first")
-    first = lab.fetch(bob)
-    lab.publish("other")
-    lab.fetch(bob, first)
-    assert answers == [(0, len(first.encode()))] * 2
 
 
 @pytest.mark.parametrize("fault", ["another hash", "cut off", "garbage"])

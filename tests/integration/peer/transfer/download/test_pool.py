@@ -22,7 +22,6 @@ from peer.transfer.download import pool as pool_module
 from peer.transfer.download.pool import PeerPool
 from peer.transfer.protocol import messages
 from peer.transfer.swarm import budget, lending
-from peer.transfer.upload import connection as upload_module
 from peer.transfer.upload import seeder as seeder_module
 from peer.transfer.upload.access import SHOWN_MAX
 from peer.transfer.upload.seeder import Seeder
@@ -89,7 +88,7 @@ def test_one_connection_carries_more_tickets_than_one_download_may_show(pair, ac
 def test_an_old_connection_needs_a_valid_ticket_again(pair, accepted, tmp_path, monkeypatch):
     bob = pair[1]
     bob.fetch("f", tmp_path / "first")
-    monkeypatch.setattr(SwarmClient(bob.trackers).tickets, "of", lambda content: b"forged")
+    monkeypatch.setattr(SwarmClient(bob.client).tickets, "of", lambda content: b"forged")
     with no_source("not_found"):
         bob.fetch("f", tmp_path / "second", stall_timeout_s=0.01)
     assert len(accepted) == 1
@@ -122,12 +121,6 @@ def test_a_connection_that_a_firewall_has_forgotten_gets_a_spare(world, monkeypa
         (download := world.download(content, "second", pool=pool)).run()
         assert [one["trouble"] for one in download.snapshot()["peers"]] == [""]
         assert forgotten not in pool._lender._idle
-
-
-def test_no_connection_to_an_older_peer_is_kept(world, pool, monkeypatch):
-    monkeypatch.setattr(upload_module, "FEATURES", ("news", "cancel", "turns"))
-    world.fetch(world.seed(world.random_file(1)), pool=pool)
-    assert not pool.idle_targets()
 
 
 def test_idle_connections_are_closed_in_time(world, pool, monkeypatch):
@@ -214,7 +207,7 @@ def is_refused(download):
 def test_a_fetch_outwaits_a_seeder_that_refuses_handshakes(pair, accepted, tmp_path, monkeypatch):
     """Broken: the fetch gives the peer up after five refusals, or fails with NoSource."""
     monkeypatch.setattr(Admission, "is_rushed", lambda *_: len(accepted) <= 8)
-    monkeypatch.setattr(downloader, "BUSY_STALLS", 10**9)
+    monkeypatch.setattr("peer.transfer.download.giving_up.BUSY_STALLS", 10**9)
     with no_stall_before(lambda download: 2 <= len(accepted) <= 8):
         assert pair[1].fetch("f", tmp_path / "copy", stall_timeout_s=0.01).bytes == 1000
     assert len(accepted) == 9

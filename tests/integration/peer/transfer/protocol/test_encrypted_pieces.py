@@ -19,7 +19,7 @@ from peer_world import Gate, quota, small_pieces
 from waiting import LIMIT_S
 
 from peer import Peer
-from peer.fetching_peer import parts_of
+from peer.assembly.fetching_peer import parts_of
 from peer.limits import PEER_PROTOCOL_VERSION
 from peer.progress import AgentProgress, Progress
 from peer.transfer.download import downloader

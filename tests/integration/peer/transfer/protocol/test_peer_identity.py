@@ -23,7 +23,7 @@ from tuning import tune
 from waiting import LIMIT_S, wait_until
 
 from peer import Peer
-from peer.fetching_peer import parts_of
+from peer.assembly.fetching_peer import parts_of
 from peer.limits import PEER_PROTOCOL_VERSION
 from peer.transfer.protocol.channel import Channel
 from peer.transfer.protocol.connection import PeerConnection

@@ -15,7 +15,7 @@ from tuning import tune
 from waiting import LIMIT_S, wait_until
 
 from peer import Download, Progress
-from peer.fetching_peer import parts_of
+from peer.assembly.fetching_peer import parts_of
 from peer.limits import PEER_PROTOCOL_VERSION
 from peer.transfer.download import downloader
 from peer.transfer.protocol.connection import PeerConnection

@@ -19,7 +19,7 @@ from rogue_tracker import RogueCluster
 from signer import Signer
 
 from peer import Peer, follow
-from peer.fetching_peer import parts_of
+from peer.assembly.fetching_peer import parts_of
 from tracker_raft import FileRecord, NewFile, NotTrusted
 from tracker_raft.identity.credentials import KEY, Credentials, Trust, read
 from tracker_raft.identity.principal import AccessRole
@@ -152,10 +152,10 @@ def test_a_version_that_appears_during_a_look_up_is_no_lie(scene: Scene) -> None
         first = late.client.lookup(NAME)
         scene.share("second")
         assert scene.fetch() == "second"
-        assert late.verified(first, NAME).version == 2
+        assert parts_of(late).fetcher.resolver.verified(first, NAME, ()).version == 2
         scene.cluster.lies[NAME] = first
         with pytest.raises(NotTrusted, match="is v1, but v2 was there before"):
-            late.verified(first, NAME)
+            parts_of(late).fetcher.resolver.verified(first, NAME, ())
 
 
 @pytest.mark.full

@@ -17,7 +17,6 @@ from tracker_raft.errors import LocalError, NotTrusted
 from tracker_raft.fleet.client.agent_client import AgentClient
 from tracker_raft.fleet.protocol.rollouts import ReportSwitch
 from tracker_raft.fleet.protocol.turns import SwitchState, TurnStep
-from tracker_raft.versions import RELEASES_SINCE
 
 LAGS = Course(3, is_lagging=True)
 
@@ -162,14 +161,6 @@ def test_a_version_whose_signer_is_no_longer_trusted_is_given_up(host):
     host.distrusted.add(3)
     host.wait(2)
     assert host.fetching() == {4}
-
-
-def test_an_older_cluster_lets_no_host_lag(tmp_path):
-    host = Slow(tmp_path, None, 1, version=RELEASES_SINCE - 1)
-    host.push(2, 3, 4)
-    assert host.fetching() == {4}
-    host.finish_fetches()
-    assert (host.linked(), host.row()) == (4, HAS)
 
 
 @pytest.mark.parametrize("command", ["reload", None])

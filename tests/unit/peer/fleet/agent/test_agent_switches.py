@@ -179,17 +179,17 @@ def test_a_halted_host_fetches_its_version_again_after_a_removal(host, has_faile
     assert (host.paths.directory / "m@").resolve(strict=True) == host.paths.path_of(host.first)
 
 
-def test_a_turn_that_arrives_after_its_lease_begins_nothing(host):
-    real = AgentClient(host.trackers).report_turn
+def test_a_turn_that_arrives_after_its_lease_begins_nothing(host, monkeypatch):
+    real = AgentClient.report_turn
 
     def late(*given, **named):
-        del AgentClient(host.trackers).report_turn
+        monkeypatch.setattr(AgentClient, "report_turn", real)
         turn = real(*given, **named)
         host.trackers.away = True
         host.wait(70)
         return turn
 
-    AgentClient(host.trackers).report_turn = late
+    monkeypatch.setattr(AgentClient, "report_turn", late)
     host.release("v2", at_once=1)
     assert (host.loaded, host.paths.current("m")) == ([1], host.first)
     host.trackers.away = False

@@ -6,16 +6,11 @@ import pytest
 
 from peer.fleet.agent.guard import TrackerGuard
 from tracker_raft.client.transport.call import ProtocolRefused
-from tracker_raft.errors import UnknownOperation, Unsupported
-from tracker_raft.fleet.client.agent_client import AgentClient
+from tracker_raft.errors import Unsupported
 
 
-def test_only_trackers_that_count_no_copies_need_none():
+def test_trackers_that_refuse_to_answer_let_no_copy_go():
     guard = Mock()
-    AgentClient(guard._trackers).held_copies.side_effect = (
-        UnknownOperation("old"),
-        ProtocolRefused("2"),
-    )
-    assert TrackerGuard.needed(guard) == ()
+    guard._agent_calls.held_copies.side_effect = ProtocolRefused("2")
     with pytest.raises(Unsupported):
         TrackerGuard.needed(guard)

@@ -28,7 +28,7 @@ def test_a_change_counts_once_two_reads_agree(tmp_path):
         (None, "create it"),
         (b"gpu", "KEY=VALUE"),
         (b"host=a", "another key"),
-        (b"a=\xff", "decode"),
+        (b"a=\xff", "save it as UTF-8"),
         (b"#" * 70_000, "bytes"),
     ],
     ids=lambda one: str(one)[:12],

@@ -4,13 +4,14 @@ from types import SimpleNamespace
 
 from peer.fleet.agent.assignments import POLL_S, VERIFIED_S, AssignmentWatch
 from tracker_raft.errors import Forbidden
+from tracker_raft.fleet.client.agent_client import AgentClient
 from tracker_raft.fleet.client.results import Assignment, Assignments
 from tracker_raft.protocol.records import FileRecord
 
 RECORD = FileRecord("m", 1, bytes(32), 10, 100, 1 << 20)
 
 
-def test_signers_are_verified_again_while_a_long_poll_waits():
+def test_signers_are_verified_again_while_a_long_poll_waits(monkeypatch):
     waits, told, due, distrusted = [], [], {}, []
 
     def assignments(peer, seen, wait_s):
@@ -24,10 +25,11 @@ def test_signers_are_verified_again_while_a_long_poll_waits():
     def every(name, step, first_s):
         return SimpleNamespace(wake=lambda after_s=0.0: due.update({after_s: step}))
 
+    monkeypatch.setattr(AgentClient, "assignments", staticmethod(assignments))
     watch = AssignmentWatch(
         SimpleNamespace(now_s=float, every=every),
         "a",
-        SimpleNamespace(assignments=assignments),
+        None,
         SimpleNamespace(verify=verify),
         SimpleNamespace(is_heard=True, is_own=lambda run: True),
         on_assigned=told.append,

@@ -9,7 +9,7 @@ from fleet.store_copies import copy_to
 from machine_client import MachineClient
 
 from peer import Peer
-from peer.fetching_peer import parts_of
+from peer.assembly.fetching_peer import parts_of
 from peer.fleet.store.store import ContentStore
 from peer.reading.reader import Reader
 
@@ -22,7 +22,7 @@ def test_a_file_that_somebody_wrote_to_is_not_read(tmp_path: Path) -> None:
     copy_to(store, content, link, link=True)
     with Peer(client=MachineClient(), agent=False) as peer:
         parts_of(peer).host.own = store
-        reader = Reader(parts_of(peer).fetcher, parts_of(peer).local, peer.scope)
+        reader = Reader(parts_of(peer).fetcher, parts_of(peer).local, parts_of(peer).scope)
         assert reader.stored(content, "") is not None
         link.chmod(0o600)
         link.write_bytes(b"mine")

@@ -86,11 +86,13 @@ def test_a_late_tracker_delays_the_serving(tmp_path, monkeypatch):
 def test_a_wrong_address_or_the_time_limit_ends_a_push(tmp_path, has_reached, deadline_s):
     calls = []
 
-    def ask(operation, deadline_s):
-        calls.append(operation)
+    def ask():
+        calls.append(1)
         raise NoTracker("no tracker answers")
 
-    client = SimpleNamespace(call=ask, _requester=SimpleNamespace(has_reached=has_reached))
+    client = SimpleNamespace(
+        agents=ask, identity=None, _requester=SimpleNamespace(has_reached=has_reached)
+    )
     push = Push(SimpleNamespace(client=client), PushRequest(tmp_path, "m"), None, deadline_s)
     with pytest.raises(NoTracker, match="no tracker answers"):
         push.run()

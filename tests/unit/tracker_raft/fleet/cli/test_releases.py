@@ -78,7 +78,6 @@ def test_the_list_of_versions_tells_a_failed_one_from_a_good_one(start):
 @pytest.mark.parametrize(
     ("version", "arguments", "status", "cure"),
     [
-        (6, "m@stable --history", 1, "release 0.6.0"),
         (7, "m@other --history", 1, "rollout m@stable --history"),
         (7, "m@stable --history --undo", 2, "only lists"),
         (7, "m@stable --version 3", 2, "needs --wait or --undo"),

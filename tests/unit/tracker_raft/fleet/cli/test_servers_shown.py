@@ -41,9 +41,8 @@ def test_a_soak_is_shown(fleet, seconds):
 
 
 def test_a_soak_that_would_be_ignored_places_nothing(start):
-    fleet = start(9)
+    fleet = start(10)
     fleet.release("1")
-    assert "needs cluster version 10" in run("place", NAME, "--soak", "0").stderr
     assert run("place", "hf://org/model", "--soak", "1s").exit_code == 2
     with pytest.raises(BadRequest, match="without soak_s"):
         fleet.place("hf://org/model", soak_s=0)

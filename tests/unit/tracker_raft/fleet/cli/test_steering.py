@@ -106,8 +106,6 @@ def test_skip_lets_the_others_go_on_and_the_wait_mentions_the_host(start):
         (6, "m@stable --undo", 1, "tag m@vN stable"),
         (6, "m --undo", 1, "but m@stable is"),
         (6, "m@stable --skip a", 1, "without --at-once"),
-        (5, "m@stable --undo", 1, "release 0.5.0"),
-        (5, "m@stable --skip a", 1, "release 0.5.0"),
     ],
 )
 def test_a_wrong_request_names_the_cure(start, version, arguments, status, cure):
@@ -118,16 +116,13 @@ def test_a_wrong_request_names_the_cure(start, version, arguments, status, cure)
     assert done.exit_code == status and cure in done.stderr
 
 
-@pytest.mark.parametrize(
-    ("version", "warning", "at_once"), [(6, "has no effect", None), (5, "switch commands", 1)]
-)
-def test_preheat_only_fetches_where_the_cluster_can(start, version, warning, at_once):
-    fleet = start(version)
+def test_preheat_only_fetches(start):
+    fleet = start(6)
     fleet.release("1")
-    assert warning in run("preheat", "m", "--at-once", "1").stderr
+    assert "has no effect" in run("preheat", "m", "--at-once", "1").stderr
     (placed,) = fleet.placements()
-    assert (placed.fetch_only, placed.at_once) == (version == 6, at_once)
-    assert ("preheat" in run("placements").stdout) == placed.fetch_only
+    assert (placed.fetch_only, placed.at_once) == (True, None)
+    assert "preheat" in run("placements").stdout
 
 
 def test_unplace_names_the_placements_that_the_user_did_not_name(start):

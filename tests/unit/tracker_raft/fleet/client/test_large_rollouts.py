@@ -35,7 +35,7 @@ class Crowd(Fleet):
 
     def add(self, *peers):
         for peer in peers:
-            self.report_agent(peer, host=peer, run=1)
+            AgentClient(self).report_agent(peer, host=peer, run=1)
 
 
 @pytest.fixture(params=["new trackers", "old trackers"])
@@ -123,11 +123,11 @@ def test_an_agent_is_sent_only_the_assignments_that_have_changed(monkeypatch):
         for name in "mno":
             client.driver.ok(publish(name, name))
             client.place(name)
-        AgentClient(client).assignments("a")
+        (agent := AgentClient(client)).assignments("a")
         client.driver.ok(publish("o", "new", replace=True))
         client.unplace("m")
-        found = AgentClient(client).assignments("a")
+        found = agent.assignments("a")
         assert [type(row) for row in sent[-1]["assignments"]] == [int, dict]
         assert [(one.name, one.record.version) for one in found.assignments] == [("n", 1), ("o", 2)]
-        assert AgentClient(client).assignments("a") == found
+        assert agent.assignments("a") == found
         assert sent[-1]["assignments"] == [0, 1]

@@ -12,6 +12,7 @@ from machine_client import MachineClient
 
 from tracker_raft import RolloutFailed, WaitFailure
 from tracker_raft.cli import top
+from tracker_raft.fleet.client.agent_client import AgentClient
 from tracker_raft.fleet.client.verdict import judge
 from tracker_raft.fleet.client.waiting import Waiter
 from tracker_raft.fleet.doctor.rollouts import check_rollouts
@@ -50,7 +51,9 @@ class Fleet(MachineClient):
         for step in range(seconds // 10 + 1):
             self.skip(10 if step else 0)
             for host in sorted(self.live):
-                self.report_agent(host, host=host, labels="zone=x", run=1, lease_s=LEASE_S)
+                AgentClient(self).report_agent(
+                    host, host=host, labels="zone=x", run=1, lease_s=LEASE_S
+                )
 
     def release(self, version):
         content = bytes([version]) * 32

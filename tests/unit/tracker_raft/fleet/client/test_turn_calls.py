@@ -2,36 +2,30 @@
 
 from __future__ import annotations
 
+from copy import replace
 from types import SimpleNamespace
 
-import pytest
 from machine_driver import Driver, content, publish
 
 from tracker_raft import RolloutState, Switches, SwitchFailure, SwitchState, TrackerClient
-from tracker_raft.errors import Unsupported
 from tracker_raft.fleet.client.agent_client import AgentClient
 from tracker_raft.fleet.client.results import Turn
 from tracker_raft.fleet.client.shortfalls import Shortfall, shortfalls
 from tracker_raft.fleet.protocol.copies import ReportCopies
 from tracker_raft.fleet.protocol.turns import TurnStep
-from tracker_raft.protocol import operation_list
 from tracker_raft.protocol.operation_list import READS
 
 
 class Client(TrackerClient):
-    """``unknown``: the operations that its tracker does not know."""
-
-    def __init__(self, version=5, unknown=()):
+    def __init__(self, version=6):
         super().__init__(["127.0.0.1:1"], identity="none")
-        self.driver, self.unknown = Driver(), unknown
+        self.driver = Driver()
         self.driver.raw(0, 0, 0, {"op": "raise_version", "version": version})
         self.driver.ok(publish("m", "1"))
         for peer in "ab":
             AgentClient(self).report_agent(peer, host=f"host-{peer}", run=1)
 
     def call(self, operation, deadline_s=None):
-        if operation.op in self.unknown:
-            raise operation_list.unknown(operation.op)
         is_read = type(operation) in READS
         body = self.driver.query(operation) if is_read else self.driver.ok(operation.to_wire())
         return SimpleNamespace(body=body, endpoint="here")
@@ -44,7 +38,7 @@ def test_a_halted_rollout_names_the_host_and_its_message():
     client = Client()
     assert client.place("m", at_once="50%").at_once == "50%"
     granted = Turn(True, SwitchState.SWITCHING, 1, content("1"), granted=True)
-    assert client.say("a", TurnStep.ASK) == granted
+    assert replace(client.say("a", TurnStep.ASK), asks=0) == granted
     assert client.say("b", TurnStep.ASK).state is SwitchState.QUEUED
     assert client.say("a", TurnStep.FAILED, "no\x1bway " + "é" * 200, previous=7).halted
     failure = SwitchFailure("a", "host-a", "no way " + "é" * 95 + "...", 7)
@@ -66,19 +60,6 @@ def test_failed_switches_without_a_pace_name_the_first_host():
     for peer in "ab":
         client.say(peer, TurnStep.FAILED, "no")
     assert client.rollout("m").obstacle == "2 of 2 hosts failed: host-a failed to switch: no"
-
-
-@pytest.mark.parametrize("unknown", [(), ("switches",)])
-def test_older_trackers_get_no_placement_whose_pace_they_would_ignore(unknown):
-    client = Client(4, unknown)
-    with pytest.raises(Unsupported, match="Upgrade all trackers"):
-        client.place("m", at_once=1)
-    assert [*client.placements()] == []
-
-
-def test_a_retry_at_older_trackers_names_the_cure():
-    with pytest.raises(Unsupported, match="Upgrade all trackers"):
-        Client(4, ["retry_rollout"]).retry_rollout("m")
 
 
 def test_a_host_that_waits_for_its_turn_or_has_failed_lacks_no_copy():

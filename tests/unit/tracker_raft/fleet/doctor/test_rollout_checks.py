@@ -5,9 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from types import SimpleNamespace
 
-import pytest
-
-from tracker_raft.errors import Unavailable, UnknownOperation, Unsupported
+from tracker_raft.errors import Unavailable
 from tracker_raft.fleet.client.results import Rollout, RolloutHost
 from tracker_raft.fleet.doctor.rollouts import (
     HOSTS_MAX,
@@ -34,12 +32,9 @@ def test_a_large_fleet_does_not_displace_a_failure() -> None:
     assert choose_references(["z"], sizes) == (["z", "a"], ["b"])
 
 
-@pytest.mark.parametrize(
-    ("error", "severities"), [(Unsupported, []), (UnknownOperation, []), (Unavailable, ["warning"])]
-)
-def test_older_trackers_are_no_finding(error: type[Exception], severities: list[str]) -> None:
+def test_trackers_that_do_not_answer_are_a_warning() -> None:
     def switches() -> None:
-        raise error("no")
+        raise Unavailable("no")
 
     found = check_rollouts(SimpleNamespace(switches=switches))
-    assert [one.severity for one in found] == severities
+    assert [one.severity for one in found] == ["warning"]

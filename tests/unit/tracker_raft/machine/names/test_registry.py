@@ -9,7 +9,7 @@ from machine_driver import Driver, content, publish
 
 from tracker_raft.config import MachineLimits
 from tracker_raft.errors import NotFound
-from tracker_raft.machine.names import registry
+from tracker_raft.machine.names import search
 from tracker_raft.machine.names.search import HISTORY_BYTES_PAGE_MAX, LOOKUP_FILES_MAX
 from tracker_raft.protocol.files import List, Lookup
 from tracker_raft.protocol.retention import Tag
@@ -239,13 +239,13 @@ def test_a_page_reads_so_many_bytes_of_histories(monkeypatch: pytest.MonkeyPatch
     driver.entry((0, 0, 0, {"op": "raise_version", "version": 2}))
     for name in ("a", "b", "c"):
         driver.ok(publish(name, name))
-    assert registry.HISTORY_BYTES_PAGE_MAX >= 1_000 * 100
+    assert search.HISTORY_BYTES_PAGE_MAX >= 1_000 * 100
     driver.ok(Tag("b", "stable", 1).to_wire())
     whole = driver.machine.query(List())
     lookups = [driver.machine.query(Lookup(name=name))["files"][0] for name in ("a", "b", "c")]
     assert whole == {"files": lookups, "more": False}
     assert whole["files"][1]["tags"] == {"stable": 1}
-    monkeypatch.setattr(registry, "HISTORY_BYTES_PAGE_MAX", 1)
+    monkeypatch.setattr(search, "HISTORY_BYTES_PAGE_MAX", 1)
     first = driver.machine.query(List())
     assert first == {"files": whole["files"][:1], "more": True}
     assert driver.machine.query(List(after="a"))["files"] == whole["files"][1:2]

@@ -10,7 +10,7 @@ from tracker_raft.protocol.files import List
 
 @pytest.fixture(autouse=True)
 def _short_pages(monkeypatch):
-    monkeypatch.setattr("tracker_raft.machine.names.registry.SEARCH_WORK_PER_ROW", 2)
+    monkeypatch.setattr("tracker_raft.machine.names.search.SEARCH_WORK_PER_ROW", 2)
 
 
 def pages(driver, match, actor=None):

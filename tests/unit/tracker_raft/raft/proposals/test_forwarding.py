@@ -24,8 +24,6 @@ from tracker_raft.protocol.entries import (
 from tracker_raft.protocol.operation_list import RENEW_MANY
 from tracker_raft.protocol.wire import Message
 from tracker_raft.raft.proposals.forwarding import check_forwarded
-from tracker_raft.raft.proposals.pending import NOWHERE
-from tracker_raft.versions import OLDEST
 
 OPEN = pack_operation(0, 0, 0, {"op": "open_session"})
 LEADERLESS_S = 2 * TIMING.election_timeout_s
@@ -41,14 +39,6 @@ HOSTILE: list[Message] = [
     {"type": "forward", "batch": 1, "left_ms": NAN, "ops": (OPEN,)},
     {"type": "forward", "batch": 1, "left_ms": "5", "ops": (OPEN,)},
     {"type": "forward", "batch": 1, "left_ms": -5, "ops": (OPEN,)},
-    {"type": "forwarded", "batch": 1},
-    {"type": "forwarded", "batch": 1, "replies": 3},
-    {"type": "forwarded", "batch": {}, "replies": ()},
-    {"type": "forwarded", "batch": 1, "replies": (({},),)},
-    {"type": "forwarded", "batch": 1, "replies": (({}, ()),)},
-    {"type": "forwarded", "batch": 1, "replies": ((1, (1, 1)),)},
-    {"type": "forwarded", "batch": 1, "replies": (({}, (INFINITE, 0)),)},
-    {"type": "forwarded", "batch": 1, "replies": (({}, (1, NAN)),)},
     {"type": "answered", "batch": 1},
     {"type": "answered", "batch": 1, "runs": 3},
     {"type": "answered", "batch": {}, "runs": ()},
@@ -160,21 +150,6 @@ def test_of_a_batch_so_many_are_taken_in_as_there_is_room_for() -> None:
     assert [(reply["error"], at) for reply, at in told[8:]] == [("busy", (0, 0))] * 2
 
 
-def test_an_older_release_is_answered_in_its_words() -> None:
-    """Broken: a tracker that is not upgraded yet breaks the link, and its clients wait."""
-    tracker = Tracker().lead()
-    tracker.links.version = OLDEST
-    refused = pack_operation(0, 0, 0, {"op": "from_the_future"})
-    tracker.receive_writes("n2", OPEN, refused, OPEN, batch=9)
-    tracker.step()
-    tracker.commit(5, {"ok": {"a": 1}}, {"error": "x"})
-    ((_, answer),) = tracker.links.sent
-    assert (answer["type"], answer["batch"]) == ("forwarded", 9)
-    first, (refusal, nowhere), third = answer["replies"]
-    assert first == ({"ok": {"a": 1}}, (5, 0)) and third == ({"error": "x"}, (5, 1))
-    assert (refusal["error"], nowhere) == ("unknown_op", (0, 0))
-
-
 def test_what_the_leader_packed_comes_to_the_client_as_it_is() -> None:
     """Broken: a follower looks for an error word in a packed reply, or loses its place."""
     tracker = Tracker().follow("n2")
@@ -261,7 +236,7 @@ def test_a_follower_told_to_wait_does_not_ask_at_once_again() -> None:
     tracker.step()
     ((node, message),) = tracker.links.sent
     assert (node, message["left_ms"], message["ops"]) == ("n2", 10_000, [operation("a")])
-    tracker.receive("n2", "forwarded", batch=message["batch"], replies=((NO_LEADER, NOWHERE),))
+    tracker.receive("n2", "answered", batch=message["batch"], runs=((0, (0,), (NO_LEADER,)),))
     tracker.step()
     assert len(tracker.links.sent) == 1
     tracker.step(0.02)

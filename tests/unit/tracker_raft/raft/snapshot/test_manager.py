@@ -308,7 +308,12 @@ def test_the_parts_are_the_file(two: tuple[Side, Side], clock: Clock) -> None:
     leader.line.spoils = lambda message: None
     whole = b""
     while len(whole) < durable.size:
-        get = {"type": "snapshot_get", "sha256": durable.sha256, "offset": len(whole)}
+        get = {
+            "type": "snapshot_get",
+            "sha256": durable.sha256,
+            "offset": len(whole),
+            "seen": 2**61,
+        }
         leader.take("n2", get)
         clock.run(seconds=0.1)
         part = leader.line.sent.pop()
@@ -318,7 +323,9 @@ def test_the_parts_are_the_file(two: tuple[Side, Side], clock: Clock) -> None:
         whole += part["data"]
     assert whole == leader.file()
     for offset, sha256 in ((durable.size, durable.sha256), (0, bytes(32))):
-        leader.take("n2", {"type": "snapshot_get", "sha256": sha256, "offset": offset})
+        leader.take(
+            "n2", {"type": "snapshot_get", "sha256": sha256, "offset": offset, "seen": 2**61}
+        )
         clock.run(seconds=0.1)
         assert leader.line.sent == []
 
@@ -333,7 +340,7 @@ def test_no_part_of_another_file_is_sent(two: tuple[Side, Side], clock: Clock) -
     leader.manager.consider(force=True)
     asked = 0
     while leader.making:
-        get = {"type": "snapshot_get", "sha256": durable.sha256, "offset": 300}
+        get = {"type": "snapshot_get", "sha256": durable.sha256, "offset": 300, "seen": 2**61}
         leader.take("n2", get)
         asked += 1
         clock.run(seconds=0.001)

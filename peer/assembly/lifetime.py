@@ -15,7 +15,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Final
 
-from peer.assembly import PeerParts
+from peer.assembly.parts import PeerParts
 from peer.support.collector import THREAD_NAME
 from peer.tasks.runner import THREADS
 from tracker_raft.errors import Busy, LocalError

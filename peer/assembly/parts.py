@@ -131,7 +131,7 @@ class PeerParts:
             Resolver(trackers, signed_by, self.host, scope), sources, self.origins
         )
         self.openers: dict[int, Opener] = {}
-        """What opens files in each process, by its id. :mod:`peer.opening` makes them."""
+        """What opens files in each process, by its id. :mod:`peer.assembly.opening` makes them."""
 
     def _serve_http(self, bind: str, counters: FetchCounters) -> PeerMonitoring:
         # Imported here: it loads libraries that others do not need.

@@ -14,22 +14,23 @@ from waiting import wait_until
 
 pytestmark = pytest.mark.full
 
+PRELOADING = "from peer.assembly import preloading; preloading"
 STARTS = {
     "tracker": "import tracker_raft.node.tracker_node",
-    "share": "import peer.peer, peer.preloading; peer.preloading.for_share()",
-    "subscriber": "import peer.peer, peer.preloading; peer.preloading.for_subscriber()",
-    "agent": "import peer.gateways.host, peer.preloading; peer.preloading.for_subscriber()",
+    "share": f"import peer.peer; {PRELOADING}.for_share()",
+    "subscriber": f"import peer.peer; {PRELOADING}.for_subscriber()",
+    "agent": f"import peer.gateways.host; {PRELOADING}.for_subscriber()",
 }
 OPTIONAL = "fsspec", "urllib3.contrib.socks"
 ON_REQUEST = {
     "peer.fleet.calls",
-    "peer.subscribers:subscriber_for",
+    "peer.assembly.subscribers:subscriber_for",
     "tracker_raft.fleet.client.calls.placements:wait_for_rollout",
     "tracker_raft.fleet.client.calls.steering:undo_rollout",
 }
 """The user's first call of the fleet."""
 AT_THE_START = {
-    "peer.assembly:_serve_http",
+    "peer.assembly.parts:_serve_http",
     "peer.gateways.host",
     "tracker_raft.support.system.init",
 }
@@ -37,7 +38,7 @@ OF_FETCHES = {
     "peer.fleet.fetching.source",
     "peer.fleet.following.fork_hooks",
     "peer.origins.source",
-    "peer.preloading:for_subscriber",
+    "peer.assembly.preloading:for_subscriber",
 }
 """A share fetches no files."""
 OF_ROLLOUTS = {"tracker_raft.fleet.client.results"}

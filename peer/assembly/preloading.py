@@ -2,7 +2,8 @@
 
 Short calls import large libraries, and the code for agents and origins, only when they need them.
 A share or a subscriber could need them months later, when the files have been replaced. So each
-calls one of these functions when it starts. ``tests/test_long_runs.py`` keeps the lists complete.
+calls one of these functions when it starts. ``tests/test_upgrade_in_place.py`` keeps the lists
+complete.
 """
 
 # ruff: noqa: F401

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import TYPE_CHECKING
 
-from peer import preloading
+from peer.assembly import preloading
 from peer.fleet.following import fork_hooks  # noqa: F401 it registers them before the program's
 from peer.following.start import iterator
 from peer.progress import Fetched

@@ -10,8 +10,9 @@ from contextlib import contextmanager
 from functools import partial
 from typing import TYPE_CHECKING, ClassVar, NoReturn, Self, cast
 
-from peer import preloading
-from peer.assembly import PeerParts, new_peer_id
+from peer.assembly import preloading
+from peer.assembly.lifetime import OwnParts
+from peer.assembly.parts import PeerParts, new_peer_id
 from peer.content.file_filter import patterns_of
 from peer.content.manifest import Manifest
 from peer.fetching.calls import content_of, ends_at_close, request_for, text_of
@@ -22,7 +23,6 @@ from peer.fetching.left_partials import clear_left_partials
 from peer.files.missing import NoSuchVersion
 from peer.files.partials.resume import LocalPieces
 from peer.files.source.scanned import Scanned
-from peer.lifetime import OwnParts
 from peer.limits import PeerLimits
 from peer.progress import Fetched, Progress
 from peer.transfer.announce.file_monitor import INTERVAL_S

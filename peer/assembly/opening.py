@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 
-from peer.assembly import PeerParts
+from peer.assembly.parts import PeerParts
 from peer.reading.opening import Opener
 
 
