@@ -257,5 +257,11 @@ class FakeClient(CoreClient):
     def close(self) -> None:
         pass
 
+    def __copy__(self) -> FakeClient:
+        """A real client's copy connects anew."""
+        twin = object.__new__(type(self))
+        vars(twin).update(vars(self))
+        return twin
+
     def __repr__(self) -> str:
         return "<FakeClient>"

@@ -226,6 +226,7 @@ def import_checkout():
         "urllib3",
     ):
         import_module(name)
+    import_module("peer.assembly.preloading").for_subscriber()
     for name in MODULES - {"peer", "tracker_raft"}:
         import_module(name)
         del sys.modules[name]  # it will run as __main__

@@ -7,7 +7,6 @@ from unittest.mock import patch
 
 from peer.fleet.pushing import decisions, restarts, run, staged
 from peer.fleet.pushing.staged import Transaction
-from peer.fleet.pushing.unstaged import Unstaged
 from tests.sim.fleet import push_stories as stories
 from tests.sim.fleet.mutants import Mutant, returns
 from tests.sim.fleet.promises import Promise
@@ -20,8 +19,9 @@ from tracker_raft.fleet.machine.copies.table import CopyTable
 from tracker_raft.fleet.machine.pushes import PushTable
 
 
-def publishes_first(real, push, version):
-    return Unstaged(push._client, push._request, version)
+def publishes_first(real, transaction, file, *more):
+    transaction._client.publish_many([file._replace(replace=True)])
+    return real(transaction, file, *more)
 
 
 def staging_trims(real, table, wanted, *more):
@@ -75,7 +75,8 @@ def counts_no_hosts(real, push):
 # fmt: off
 _BY_PROMISE = {
     Promise.STAGED: {
-        "publishes-first": (run.Push, "_release", publishes_first, stories.a_first_push_fails),
+        "publishes-first": (
+            staged.Transaction, "begin", publishes_first, stories.a_first_push_fails),
         "staged-versions-count": (
             PushTable, "stage", staging_trims, stories.failed_pushes_drop_no_version),
     },

@@ -216,9 +216,9 @@ def test_a_peer_without_access_waits_for_one_that_reads(world, monkeypatch):
     world.client.bind_origin(NAME, world.server.url)
     claim_part = OriginClient(world.client).claim_part
     monkeypatch.setattr(
-        world.client,
+        OriginClient,
         "claim_part",
-        lambda *a, **k: claim_part(*a, **k) if go_on.is_set() or not k else None,
+        lambda _, *a, **k: claim_part(*a, **k) if go_on.is_set() or not k else None,
     )
     with ThreadPoolExecutor() as pool:
         tasks = [pool.submit(world.fetch, world.peer(), "0")]

@@ -9,6 +9,7 @@ from types import SimpleNamespace
 import psutil
 import pytest
 
+from tracker_raft import BadRequest, Cluster
 from tracker_raft.cli import up
 from tracker_raft.cluster import launch, ports
 from tracker_raft.cluster.launch import Launch, NodeGroup
@@ -78,3 +79,11 @@ def test_the_table_of_up_waits_for_a_busy_node(monkeypatch):
     left = [[NodeReport(PLACES[0], 100), *whole[1:]], whole]
     monkeypatch.setattr(up, "POLL_S", 0.0)
     assert up._settled_reports(SimpleNamespace(reports=lambda: left.pop(0))) == whole
+
+
+def test_a_packed_program_is_not_started_again_as_a_tracker(monkeypatch, tmp_path):
+    monkeypatch.setattr("sys.frozen", True, raising=False)
+    with pytest.raises(BadRequest, match="Run a TrackerNode inside it"):
+        Cluster.up(1, data_dir=tmp_path / "data")
+    assert not (tmp_path / "data").exists()
+    assert Launch(command=("p2p-cluster", "node")).command == ("p2p-cluster", "node")

@@ -22,8 +22,8 @@ def file(tmp_path):
     return tmp_path / "file"
 
 
-def test_an_agent_follows_a_placed_name_at_cluster_version_3(tmp_path, file):
-    trackers = MachineClient(version=3)
+def test_an_agent_follows_a_placed_name(tmp_path, file):
+    trackers = MachineClient()
 
     def states():
         return [host.state for host in trackers.rollout("m").hosts]
@@ -36,7 +36,6 @@ def test_an_agent_follows_a_placed_name_at_cluster_version_3(tmp_path, file):
         content = sharing.share(file, "m").record.content
         trackers.place("m")
         wait_until(lambda: states() == [RolloutState.HAS], "the agent has it")
-        # At this version the swarm tells, and that knows before the store does.
         wait_until(lambda: agent.store.find(content), "it is stored")
 
 

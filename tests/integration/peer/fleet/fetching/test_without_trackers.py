@@ -32,6 +32,7 @@ from peer.fleet.store.local.bindings import ARRIVAL_S, Bindings
 from peer.fleet.store.local.location import advertised
 from peer.fleet.store.store import ContentStore
 from peer.following import blocking
+from peer.gateways.fsspec.names import _first_of
 from peer.reading.checked_file import PublishedFile
 from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.cluster.local import Cluster
@@ -173,11 +174,11 @@ def test_a_refusal_ends_the_binding(world: World, refusal, monkeypatch) -> None:
 
 
 def test_only_a_missing_name_leads_to_the_next_one(world: World) -> None:
-    assert world.job.resolve_first(["m//x", "m/version", "m"]).asked == "m"
+    assert _first_of(parts_of(world.job).fetcher, ["m//x", "m/version", "m"]).asked == "m"
     with world.peer(signed_by="bob") as job, pytest.raises(BadRequest, match="signed"):
-        job.resolve_first(["m", "other"])
+        _first_of(parts_of(job).fetcher, ["m", "other"])
     world.trackers.away = True
-    assert world.job.resolve_first(["m/version", "m"]).asked == "m"
+    assert _first_of(parts_of(world.job).fetcher, ["m/version", "m"]).asked == "m"
 
 
 def test_the_last_version_that_arrived_is_used(world: World) -> None:
@@ -349,7 +350,7 @@ def test_an_expired_certificate_counts_while_a_tracker_runs(tmp_path: Path, sock
             job.verify(FileRecord("m", 1, content, 1, 1, 524288), "m")
             with pytest.raises(Forbidden):
                 job.path("m", deadline_s=60)
-            assert not job.has("m")
+            assert parts_of(job).host.binding("m") is None
 
 
 @pytest.mark.full
@@ -369,7 +370,7 @@ def test_a_dead_tracker_does_not_hide_a_live_one(tmp_path: Path, socket: Path, m
         job.client.remove("m")
         with pytest.raises(NotFound):
             job.resolve("m")
-        assert not job.has("m")
+        assert parts_of(job).host.binding("m") is None
 
 
 @pytest.mark.full

@@ -224,8 +224,8 @@ def operated(monkeypatch):
     """Makes the commands talk to a fleet."""
 
     def operate(fleet):
-        for module in "placements", "rollout", "tags":
-            named = f"tracker_raft.cli.{module}.TrackerClient"
+        for module in "fleet.cli.placements", "fleet.cli.rollout", "cli.tags":
+            named = f"tracker_raft.{module}.TrackerClient"
             monkeypatch.setattr(named, lambda **_: nullcontext(fleet))
         return fleet
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from copy import replace
 from types import SimpleNamespace
 
 from machine_driver import Driver, content, publish
@@ -37,8 +36,8 @@ class Client(TrackerClient):
 def test_a_halted_rollout_names_the_host_and_its_message():
     client = Client()
     assert client.place("m", at_once="50%").at_once == "50%"
-    granted = Turn(True, SwitchState.SWITCHING, 1, content("1"), granted=True)
-    assert replace(client.say("a", TurnStep.ASK), asks=0) == granted
+    granted = Turn(True, SwitchState.SWITCHING, 1, content("1"), granted=True, runs=0)
+    assert client.say("a", TurnStep.ASK) == granted
     assert client.say("b", TurnStep.ASK).state is SwitchState.QUEUED
     assert client.say("a", TurnStep.FAILED, "no\x1bway " + "é" * 200, previous=7).halted
     failure = SwitchFailure("a", "host-a", "no way " + "é" * 95 + "...", 7)
