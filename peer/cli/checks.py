@@ -13,12 +13,7 @@ import click
 
 from tracker_raft.cli.common import check_no_path
 from tracker_raft.errors import BadRequest, LocalError
-from tracker_raft.protocol.fields import (
-    check_new_name,
-    check_no_join_token,
-    parse_content_hex,
-    split_reference,
-)
+from tracker_raft.protocol.fields import check_new_name, parse_content_hex, split_reference
 from tracker_raft.support.system.streams import as_text
 
 Callback = Callable[[click.Context, click.Parameter, Any], Any]
@@ -41,7 +36,6 @@ def checked(*checks: Callable[[Any], object]) -> Callback:
 
 
 def check_name_or_id(text: str) -> None:
-    check_no_join_token(text)
     if "://" in text:
         raise BadRequest(
             "this is a URL, not a name. Give it a name with 'p2p-cluster publish NAME --origin "

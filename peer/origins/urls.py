@@ -9,7 +9,7 @@ from typing import Final
 from urllib.parse import quote, unquote, urlsplit
 
 from peer.origins.files import OriginFile, OriginRefused
-from tracker_raft.protocol.fields import check_no_join_token
+from tracker_raft.support.join_scheme import check_no_join_token
 
 WEB: Final = ("http://", "https://")
 

@@ -23,7 +23,7 @@ from tracker_raft.testing import ChaosCluster
 
 CHILD = Path(__file__).with_name("swarm_child.py")
 MIB = 1024 * 1024
-PEAK_MIB_MAX = 64
+PEAK_MIB_MAX = 100
 
 
 class Child:

@@ -70,7 +70,7 @@ with peer.follow(*sys.argv[1:], load=load) as versions:
 FETCH = "import sys, peer; print(peer.fetch('large', sys.argv[1]).bytes_resumed)"
 DIES_BEFORE_ITS_RENAME = f"""
 import os
-from peer.files.partials.partial import Partial
+from peer.files.partial import Partial
 
 Partial.publish = lambda self: os._exit(0)
 {FETCH}

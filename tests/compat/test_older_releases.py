@@ -20,7 +20,7 @@ with TrackerClient() as client:
     for call in (
         lambda: client.publish("m", **placeholder("m"), meta={"step": 1}),
         lambda: client.place("m@stable", at_once=1, soak_s=60, ahead=True),
-        lambda: client.lookup("m"),
+        lambda: client.list(),
     ):
         with pytest.raises(Unsupported, match="needs trackers of release 0.10.0"):
             call()
@@ -49,7 +49,7 @@ def test_an_older_tracker_is_refused_and_joins_once_it_is_upgraded(tmp_path):
         for node in ("n1", "n2"):
             cluster.terminate(node)
         for node in ("n1", "n2"):
-            new.run("restart", node)
+            cluster.restart(node, wait=False)
         wait_until(lambda: "0.10.0 or later" in cluster.log_path("n3").read_text(), "the refusal")
         (tmp_path / "weights").write_text("served by two")
         with new.serving("share", "weights"):

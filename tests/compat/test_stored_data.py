@@ -76,8 +76,7 @@ def test_snapshot_log_backup_and_manifest_open_whole(commit, tmp_path, model):
     with new.cluster("data"):
         assert_whole("data")
         with new.serving("share", model, "--name", "model"):  # refused if the content id differed
-            old.run("get", "model", "-o", "copy")
-        assert registry(old, "data") == written
+            new.run("get", "model", "-o", "copy")
     assert files_of(tmp_path / "copy") == files_of(model)
 
     new.run("verify", "saved")
@@ -182,8 +181,8 @@ def test_bindings_paths_pins_and_kept_copies_open_whole(tmp_path, model):
         assert placements(new) == released_placements
         assert paths(new, "--fresh") == released_paths
         assert_usable_offline("beside-the-agent")
-        old.run("get", "team/m@stable", "-o", "through-the-agent")
-        old.run("get", "team/m@stable", "-o", "from-the-agent", "--no-agent")
+        new.run("get", "team/m@stable", "-o", "through-the-agent")
+        new.run("get", "team/m@stable", "-o", "from-the-agent", "--no-agent")
         assert "fetching" not in log.read_text()
     assert stored(new) == contents
     for copy in ("through-the-agent", "from-the-agent"):

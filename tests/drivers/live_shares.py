@@ -11,7 +11,7 @@ from reports import all_reported
 
 import peer
 from peer.assembly.fetching_peer import parts_of
-from peer.sharing import change_finder, records, versions, watcher
+from peer.sharing import change_finder, record_places, versions, watcher
 from peer.sharing.live import beginning, policy, reading
 from peer.tasks import directory_watch, path_events
 from tracker_raft.errors import Unavailable
@@ -42,7 +42,7 @@ class LiveShare:
         monkeypatch.setattr(beginning, "time", clock)
         monkeypatch.setattr(beginning, "change_time_in", lambda _: self._ns())  # all are young
         monkeypatch.setattr(path_events, "GAP_S", 0.0)
-        monkeypatch.setattr(records, "user_state", lambda: top.with_name("state"))
+        monkeypatch.setattr(record_places, "user_state", lambda: top.with_name("state"))
         monkeypatch.setattr(watcher.Watcher, "_run", lambda one: None)
         monkeypatch.setattr(watcher.Watcher, "start", self._noting(watcher.Watcher.start))
         monkeypatch.setattr(reading, "fill", self._counting(reading.fill))

@@ -195,6 +195,13 @@ def test_a_cut_leaves_no_loose_joiner(text, most) -> None:
     assert not has_hidden(shown(text, most))
 
 
+@pytest.mark.parametrize("encoding", ["utf-16-le", "utf-16-be"])
+@pytest.mark.parametrize("line", [b"pw.txt\r\n", b"pw.txt\n", b"secrets\n"])
+def test_a_line_that_a_shell_has_appended_to_utf_16_is_not_ignored(encoding, line) -> None:
+    with pytest.raises(BadRequest, match="save it as UTF-8"):
+        decoded("\ufeff*.tmp\r\n".encode(encoding) + line)
+
+
 @pytest.mark.parametrize("encoding", ["utf-16-le", "utf-16-be", "utf-32", "latin-1"])
 def test_a_file_in_another_encoding_is_refused_with_the_cure(encoding) -> None:
     with pytest.raises(BadRequest, match="save it as UTF-8"):

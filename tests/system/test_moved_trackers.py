@@ -8,6 +8,7 @@ from waiting import LIMIT_S, bytes_at, wait_until
 
 import tracker_raft
 from peer import Peer
+from peer.assembly.fetching_peer import parts_of
 from tracker_raft.cli.selection import cluster_meant
 from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.cluster.local import Cluster
@@ -52,7 +53,7 @@ def test_shares_and_subscribers_go_on_at_the_new_address(own_machine):
         owner.share(newer, "notes", replace=True)
         next(versions)
         assert bytes_at(copy) == b"two"
-        assert owner.sources.location.names()[0] == "127.0.0.2"
+        assert parts_of(owner).fetcher.sources.location.names()[0] == "127.0.0.2"
         with pickle.loads(pickled) as restored:  # noqa: S301
             for client in (program, restored):
                 assert client.lookup("notes", deadline_s=LIMIT_S).version == 2

@@ -31,7 +31,7 @@ from tracker_raft.errors import (
     P2PError,
     Removed,
 )
-from tracker_raft.protocol.fields import NAME_BYTES_MAX, check_no_join_token
+from tracker_raft.protocol.fields import NAME_BYTES_MAX
 from tracker_raft.protocol.plain_words import reworded
 from tracker_raft.protocol.revocation import is_revocation
 from tracker_raft.support.checks import check_text
@@ -224,7 +224,6 @@ def check_no_path(text: str) -> None:
 
 def prefix_argument(ctx: click.Context, param: click.Parameter, value: str) -> str:
     """Check an argument PREFIX. Raises :class:`click.UsageError` if no name can start with it."""
-    check_no_join_token(value)
     if "://" in (value := as_text(value)):
         from tracker_raft.origins.protocol.placed_repos import (
             placed_prefix,  # few prefixes are URLs

@@ -15,8 +15,12 @@ from tracker_raft.cli.hint_options import completer
 from tracker_raft.cli.short_help import FIRST_COMMANDS, HELP_ALL, add_help_all, shows_all
 from tracker_raft.cli.typed import Typed, check_typed
 from tracker_raft.errors import NotFound
+from tracker_raft.support.join_scheme import check_no_join_token
 from tracker_raft.support.output.printing import COMPLETER, with_typed_options
 from tracker_raft.support.system.streams import as_text
+
+_TAKE_TOKENS: Final = "join", "node"
+"""The commands that take a join token. Any other would repeat it in its error."""
 
 
 class Task(StrEnum):
@@ -164,6 +168,8 @@ class Program(Guarded):
         self, ctx: click.Context, args: list[str]
     ) -> tuple[str | None, click.Command | None, list[str]]:
         name = args[0]
+        if name not in _TAKE_TOKENS and not ctx.resilient_parsing:
+            check_no_join_token(" ".join(args))
         if name not in self.commands and not name.startswith("-") and not ctx.resilient_parsing:
             ctx.fail(f"No such command {name!r}. {self._suggestion(name.lower())}".rstrip())
         ctx.meta[ARGUMENTS] = [*args]

@@ -22,7 +22,7 @@ from tracker_raft.errors import BadRequest
 from tracker_raft.identity.credentials import ADDRESSES_MAX as ADDRESSES_MAX
 from tracker_raft.identity.signer_trust import SignerTrust
 from tracker_raft.protocol.access import LINE_CHARS_MAX as LINE_CHARS_MAX
-from tracker_raft.protocol.fields import JOIN_SCHEME
+from tracker_raft.support.join_scheme import JOIN_SCHEME
 
 SCHEME = JOIN_SCHEME
 SECRET_BYTES = 20

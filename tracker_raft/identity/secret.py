@@ -66,6 +66,10 @@ class ClusterSecret(Struct, frozen=True):
         }
         self.issuer.admit(directory, node, more=more)
 
+    def __repr__(self) -> str:
+        """Show no secret, which a traceback with local variables would print."""
+        return "<ClusterSecret>"
+
 
 def new_secret() -> str:
     """Create the secret of a new cluster. No tracker has to run.

@@ -155,6 +155,10 @@ class NodeOptions(Struct, frozen=True):
             raise BadRequest("a secret and --insecure cannot be combined; omit one of them")
         return read_secret(self.secret)
 
+    def __repr__(self) -> str:
+        """Show no secret, which a traceback with local variables would print."""
+        return f"<NodeOptions of {self.node}>"
+
 
 def as_arguments(message: str) -> str:
     """Return ``message`` with the arguments of ``TrackerNode`` in place of options. Pure."""

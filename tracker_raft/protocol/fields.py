@@ -7,7 +7,7 @@ the value found and the value expected.
 from __future__ import annotations
 
 import re
-from typing import Final, Self
+from typing import Self
 
 from tracker_raft.errors import BadRequest
 from tracker_raft.support.as_json import HexBytes
@@ -18,10 +18,9 @@ from tracker_raft.support.checks import LABEL_BYTES_MAX as LABEL_BYTES_MAX
 from tracker_raft.support.checks import brief as brief
 from tracker_raft.support.checks import check_text as check_text
 from tracker_raft.support.checks import is_plain_path
+from tracker_raft.support.join_scheme import check_no_join_token
 from tracker_raft.support.output.escape import has_hidden
 
-JOIN_SCHEME: Final = "p2p+join://"
-"""The beginning of a join token."""
 NAME_BYTES_MAX = 512
 CONTENT_ID_BYTES = 32
 PIECE_BYTES_MIN = 16 * 1024
@@ -116,17 +115,6 @@ def check_expected_content(value: object) -> None:
     """Check the field ``expected_content`` of a write: empty, or a content id."""
     if value != b"":
         check_content("expected_content", value)
-
-
-def check_no_join_token(text: str) -> None:
-    """Raise :class:`BadRequest` if a join token was given in place of a name or a URL. The message
-    does not repeat it, because it has a secret."""
-    if JOIN_SCHEME in text:
-        raise BadRequest(
-            "this is a join token, which lets you into a cluster; keep it secret. Give it to "
-            "'p2p-cluster join' (in Python, tracker_raft.join). Then 'p2p-cluster ls' shows the "
-            "names"
-        )
 
 
 def check_name(value: object) -> str:

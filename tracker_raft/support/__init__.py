@@ -14,6 +14,7 @@ These modules keep the public API strict:
   result.
 * :mod:`.values` parses sizes, rates and durations as people type them.
   :mod:`.address` parses addresses, :mod:`.labels` parses labels, and :mod:`.checks` checks text.
+  :mod:`.join_scheme` recognises a misplaced join token.
 * :mod:`.exports` imports a public name at its first use.
 * :mod:`.as_json` turns results into JSON.
 * :mod:`.awaiting` lets asyncio await the blocking calls, and :mod:`.async_wrappers` has the

@@ -6,6 +6,7 @@ import ipaddress
 from dataclasses import dataclass
 
 from tracker_raft.errors import BadRequest
+from tracker_raft.support.join_scheme import check_no_join_token
 
 ADDRESS_CHARS_MAX = 262
 """The greatest length of an address: a host name of 253 characters, brackets, a colon and a
@@ -28,9 +29,10 @@ class Address:
     def parse(cls, text: object) -> Address:
         """Parse ``host:port`` or ``[v6]:port``. Raises :class:`BadRequest` for anything else."""
         if isinstance(text, str) and "/" in text[:ADDRESS_CHARS_MAX]:
+            check_no_join_token(text)
             scheme, mark, rest = text.rpartition("://")
             place = rest.partition("/")[0].rpartition("@")[2][:ADDRESS_CHARS_MAX]
-            # Only the host and the port are shown: a join line has a secret, a URL a password.
+            # Only the host and the port are shown: a URL may have a password.
             raise BadRequest(
                 f"address {scheme + mark + place + '/...'!a}: expected host:port, not a URL; leave "
                 f"out everything before the host and after the port, as in {place or 'host:7000'}"

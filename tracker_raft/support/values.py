@@ -67,7 +67,8 @@ def decoded(data: bytes) -> str:
         line = error.object.count(b"\n", 0, error.start) + 1
         what = "UTF-16" if is_wide else "UTF-8"
         raise BadRequest(f"line {line} is not {what}; save it as UTF-8") from None
-    if "\0" in text:
+    # The second is a line that a shell has appended to UTF-16. It would pass for other letters.
+    if "\0" in text or (data.endswith(b"\n") and not text.endswith("\n")):
         raise BadRequest("it is not UTF-8 text; save it as UTF-8")
     return text
 

@@ -109,7 +109,7 @@ class Workload:
 
         ``operations_s`` is the number of operations that all clients together begin each second,
         while the cluster keeps up. ``deadline_s`` is the time limit of each. ``old_release`` uses
-        only what trackers of release 0.1.0 know, without tags, versions and batches.
+        no tags, versions and batches.
         """
         deadline_s = in_seconds(deadline_s)
         self.history = History() if history is None else history

@@ -109,7 +109,7 @@ def test_a_stored_file_outlasts_the_peer_that_open_has_made(world, monkeypatch):
     world.gate.open()
     bob = world.with_agent()
     bob.path("film")
-    monkeypatch.setattr("peer.api.Peer", lambda: bob)
+    monkeypatch.setattr("peer.api.functions.Peer", lambda: bob)
     with peer.open("film") as file:
         assert parts_of(bob).fetcher.work.closing.is_set() and file.read() == DATA
 

@@ -26,11 +26,14 @@ from peer.cli.group import main
 from peer.fleet.agent.switching import Name
 from peer.transfer.protocol.messages import Invited, ShowTicket
 from tracker_raft import Address, BadRequest, Cluster, Reply, TrackerClient, testing
+from tracker_raft.admin.backup.authorities import SavedAuthorities
 from tracker_raft.client.invitations import Invitation
 from tracker_raft.fleet.switch_settings import NameCommand
 from tracker_raft.identity.authority import Authority
 from tracker_raft.identity.join_token import JoinToken
+from tracker_raft.identity.secret import ClusterSecret
 from tracker_raft.identity.tickets import _Own
+from tracker_raft.node.options import NodeOptions
 from tracker_raft.origins.protocol.operations import BindOrigin
 from tracker_raft.protocol.swarm import Invite
 from tracker_raft.server.session_owners import User
@@ -220,7 +223,14 @@ def test_no_help_or_signature_shows_the_environment():
     assert [line for line in said.splitlines() if "shows it" in line] == []
 
 
+def filled(cls):
+    """Return a record whose fields are all the secret, besides its name or date."""
+    harmless = {"node": "n1", "made": "today"}
+    return cls(**{name: harmless.get(name, MARK) for name in cls.__struct_fields__})
+
+
 HOLDERS = [
+    *map(filled, (NodeOptions, SavedAuthorities, ClusterSecret)),
     peer.Settings(on_switch=MARK, origins=(f"https://u:{MARK}@h/",)),
     NameCommand("m", MARK),
     Name("m", MARK),
@@ -262,7 +272,7 @@ def test_no_error_repeats_a_misplaced_secret(call, text):
 
 @pytest.mark.parametrize("trust", ["", "trust=cluster@"])
 @pytest.mark.parametrize(
-    "words", ["get", "follow", "ls", "publish m --origin", "rm", "share . --name"]
+    "words", ["", "get", "follow", "ls --match", "status", "share", "publish m --origin"]
 )
 def test_a_join_token_in_place_of_a_name_is_sent_to_join(words, trust):
     token = f"p2p+join://{trust}{HERE}/{'a' * 43}/{MARK}"
@@ -272,3 +282,5 @@ def test_a_join_token_in_place_of_a_name_is_sent_to_join(words, trust):
         with pytest.raises(BadRequest, match="join token") as raised:
             client.lookup(token)
         assert MARK not in str(raised.value)
+    with pytest.raises(BadRequest, match="p2p-cluster join"):
+        TrackerClient([token])

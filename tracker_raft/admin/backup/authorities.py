@@ -91,6 +91,10 @@ class SavedAuthorities(Struct, frozen=True):
         more[signer_trust.FILE_NAME] = self.trust.file
         self.issuer.admit(data_dir / credentials.DIRECTORY, name, role, key=key, more=more)
 
+    def __repr__(self) -> str:
+        """Show no secret, which a traceback with local variables would print."""
+        return f"<SavedAuthorities of {self.made}>"
+
 
 # -- saving ---------------------------------------------------------------------------------------
 

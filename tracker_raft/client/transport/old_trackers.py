@@ -35,6 +35,7 @@ def refuse_old_trackers(read: Callable[[Operation, Level], Reply]) -> None:
             if read(_Question(limit=1), level).body.get("soaks") is True:
                 return
     raise ProtocolRefused(
-        f"this client needs trackers of release {SOFTWARE_SINCE[SERVED]} or later, and some of "
-        f"these are older; nothing was done. {UPGRADE_ALL}"
+        f"this client needs trackers of release {SOFTWARE_SINCE[SERVED]} or later, at cluster "
+        f"version {SERVED}; nothing was done. If 'p2p-cluster status' shows that the version waits "
+        f"for a member, start or remove that one. Otherwise the trackers are older. {UPGRADE_ALL}"
     )

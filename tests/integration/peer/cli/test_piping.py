@@ -108,11 +108,11 @@ def test_a_reader_that_leaves_or_hangs_ends_it(run, monkeypatch, is_closed, word
 def test_the_agent_fetches_it_and_its_store_serves_it_offline(run, ann, tmp_path, monkeypatch):
     with ExitStack() as ends:
         socket = ends.enter_context(socket_directory()) / "s"
-        agent = ends.enter_context(running_agent(tmp_path / "store", ann.trackers, socket))
+        agent = ends.enter_context(running_agent(tmp_path / "store", ann.client, socket))
         monkeypatch.setenv("P2P_AGENT", str(socket))
         assert run("get", "film", "-o", "-")[:2] == (0, DATA)
         assert run("get", "film", "-o", "copy")[0] == 0
-        assert agent.store.find(ann.trackers.lookup("film").content)
+        assert agent.store.find(ann.client.lookup("film").content)
         assert run("get", "film", "-o", "-", "--offline")[:2] == (0, DATA)
 
 

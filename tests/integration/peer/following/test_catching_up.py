@@ -6,6 +6,7 @@ from unittest.mock import patch
 import pytest
 
 from peer import Peer, Progress
+from peer.assembly.fetching_peer import parts_of
 from peer.files import failpoints
 from peer.fleet.agent_socket import events
 from peer.fleet.fetching import bad_releases
@@ -219,7 +220,7 @@ def test_versions_that_retention_drops_before_their_fetch_begins_still_arrive(
     trainer.release("1")
     later = ["3", "2"]
     with Peer(trackers, agent=False) as host:
-        verified = host.fetcher.resolver.verified
+        verified = parts_of(host).fetcher.resolver.verified
 
         def then_release(record, asked, *arguments):
             newest = verified(record, asked, *arguments)
@@ -227,7 +228,7 @@ def test_versions_that_retention_drops_before_their_fetch_begins_still_arrive(
                 trainer.release(later.pop())
             return newest
 
-        monkeypatch.setattr(host.fetcher.resolver, "verified", then_release)
+        monkeypatch.setattr(parts_of(host).fetcher.resolver, "verified", then_release)
         try:
             with host.follow(f"{trainer.name}@latest", tmp_path / "d") as versions:
                 assert [trainer.text_of(next(versions)) for _ in "123"] == ["1", "2", "3"]

@@ -12,7 +12,7 @@ from waiting import wait_until
 
 import peer
 from peer.files.source import protected
-from peer.sharing import change_finder, records, settling
+from peer.sharing import change_finder, record_places, settling
 from tracker_raft import BadRequest, Conflict, LocalError, new_secret
 
 pytestmark = [pytest.mark.full, pytest.mark.tracker_cluster(nodes=1)]
@@ -24,7 +24,7 @@ def _short_waits(tmp_path, monkeypatch):
         monkeypatch.setattr(settling, name, 0.05)
     for name in ("AFTER_EVENT", "UNNOTIFIED", "NOTIFIED"):
         monkeypatch.setattr(change_finder, name, (0.02, 0))
-    monkeypatch.setattr(records, "user_state", lambda: tmp_path / "state")
+    monkeypatch.setattr(record_places, "user_state", lambda: tmp_path / "state")
 
 
 @pytest.fixture

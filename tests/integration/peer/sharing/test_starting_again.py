@@ -12,7 +12,7 @@ import peer
 from peer.cli.share import share
 from peer.cli.uninstalling import layouts
 from peer.files.source import hash_cache
-from peer.sharing import records, settling, version_publisher
+from peer.sharing import record_places, records, settling, version_publisher
 from tracker_raft import Conflict, OutcomeUnknown
 from tracker_raft.testing import placeholder
 
@@ -21,7 +21,7 @@ pytestmark = [pytest.mark.full, pytest.mark.tracker_cluster(nodes=1)]
 
 @pytest.fixture(autouse=True)
 def state(tmp_path, monkeypatch):
-    monkeypatch.setattr(records, "user_state", lambda: tmp_path / "state")
+    monkeypatch.setattr(record_places, "user_state", lambda: tmp_path / "state")
     monkeypatch.setattr(settling, "QUIET_S", 10**6)
     return tmp_path / "state"
 
@@ -175,7 +175,7 @@ def test_its_records_and_hashes_are_no_part_of_a_version(ann, docs, tmp_path, mo
     if is_linked := where == "behind a symlink":
         home.mkdir()
         (docs / "home").symlink_to(home)
-    monkeypatch.setattr(records, "user_state", lambda: home)
+    monkeypatch.setattr(record_places, "user_state", lambda: home)
     monkeypatch.setenv(hash_cache.ENVIRONMENT, str(home))
     (docs / "my/watched").mkdir(parents=True)
     (docs / "my/watched/own.hashes").write_text("the user's")

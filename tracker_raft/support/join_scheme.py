@@ -1,0 +1,19 @@
+"""Recognises a join token where something else is expected. Pure."""
+
+from typing import Final
+
+from tracker_raft.errors import BadRequest
+
+JOIN_SCHEME: Final = "p2p+join://"
+"""The beginning of a join token."""
+
+
+def check_no_join_token(text: str) -> None:
+    """Raise :class:`BadRequest` if a join token was given in place of a name or an address. The
+    message does not repeat it, because it has a secret."""
+    if JOIN_SCHEME in text:
+        raise BadRequest(
+            "this is a join token, which lets you into a cluster; keep it secret. Give it to "
+            "'p2p-cluster join' (in Python, tracker_raft.join). Then 'p2p-cluster ls' shows the "
+            "names"
+        )
