@@ -7,11 +7,11 @@ from contextlib import suppress
 from copy import replace
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
 from peer.content.manifest import Manifest
+from peer.fetching.interfaces import HostRecords, HostSource, Origins, Transfer
 from peer.files.source.shared_files import SharedFiles
 from peer.limits import PeerLimits
 from peer.support.counters import FetchCounters
@@ -34,9 +34,6 @@ from tracker_raft.errors import BadRequest, P2PError, Unavailable
 from tracker_raft.protocol.fields import LABEL_BYTES_MAX
 from tracker_raft.protocol.records import PeerRecord
 from tracker_raft.settings import Settings
-
-if TYPE_CHECKING:
-    from peer.fetching.interfaces import HostRecords, HostSource, Origins, Transfer
 
 WHOLE_BYTES_MAX = 8 * 1024
 """The difference from a smaller manifest would not pay for a question to the trackers."""

@@ -13,7 +13,6 @@ from tracker_raft.client.core_client import CoreClient
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.config import Address, ClientConfig
 from tracker_raft.errors import Conflict, NotFound, NoTracker, UnknownOperation
-from tracker_raft.fleet.protocol.releases import ReadReleases
 from tracker_raft.identity.known_founding import KnownFounding
 from tracker_raft.protocol.batches import NewFile
 from tracker_raft.protocol.fields import ContentId, split_version
@@ -78,7 +77,7 @@ class FakeClient(CoreClient):
                 body = {"left": self.leave(op.peer, op.content, deadline_s=deadline_s)}
             case Renew():
                 body = {"lease_ms": round(1000 * self.renew(op.peer))}
-            case ReadReleases():
+            case Operation(op="releases"):
                 body = {"references": [], "more": False}
             case _:
                 self._here()

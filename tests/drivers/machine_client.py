@@ -17,7 +17,6 @@ from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.interruption import require_uninterrupted
 from tracker_raft.config import Address, ClientConfig, MachineLimits
 from tracker_raft.errors import NotFound, NoTracker, UnknownOperation, from_wire
-from tracker_raft.fleet.protocol.placements import AwaitAssignments
 from tracker_raft.identity.known_founding import KnownFounding
 from tracker_raft.protocol.entries import pack_entry, pack_operation
 from tracker_raft.protocol.operation import Level, Operation
@@ -108,7 +107,7 @@ class MachineClient(TrackerClient):
             self._driver.entry(at_ms=now_ms)
         return now_ms
 
-    def _poll(self, operation: AwaitAssignments, *_: object, **__: object) -> Reply:
+    def _poll(self, operation: Any, *_: object, **__: object) -> Reply:
         until_s, cancel = time.monotonic() + operation.wait_ms / 1000, interrupting()
         with nullcontext() if cancel is None else cancel.waking(self._wake), self._lock:
             while True:

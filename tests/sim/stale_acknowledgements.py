@@ -17,6 +17,7 @@ from tests.sim.world import World
 from tracker_raft.protocol.entries import pack_operation
 from tracker_raft.protocol.sessions import OpenSession
 from tracker_raft.raft.engine.engine import Role
+from tracker_raft.versions import SERVED
 
 STEP_S = 5.0
 OPEN = pack_operation(0, 0, 0, OpenSession().to_wire())
@@ -41,6 +42,7 @@ class Story:
             self._until(lambda: self._leader() is not None and self._all_linked())
             if not self._make_leader("n1"):
                 return False
+            self._until(lambda: self.cluster.nodes["n1"].replica.machine.version >= SERVED)
             self._log_what_only_n2_gets()
             if not self._let_another_lead_and_n1_follow():
                 return False

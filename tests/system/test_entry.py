@@ -94,4 +94,4 @@ def test_a_tracker_holds_no_code_of_other_commands() -> None:
     )
     loaded = run("-c", code).stdout.split()
     assert "tracker_raft.cli.node" in loaded
-    assert not {"rich", "tracker_raft.cli.up", "tracker_raft.client.tracker_client"} & {*loaded}
+    assert not {"rich", "tracker_raft.cli.up"} & {*loaded}

@@ -238,7 +238,7 @@ def test_a_halted_rollout_is_the_headline(browser: webdriver.Chrome, tmp_path: P
             AgentClient(client).report_agent(host, host=host, run=1, lease_s=600)
             AgentClient(client).report_turn(host, 1, "m", 1, content, TurnStep.ASK)
         page.wait_for("the switch", "#summary", lambda text: "a has been switching for" in text)
-        AgentClient(client).report_turn("a", 1, "m", 1, content, TurnStep.FAILED, why)
+        AgentClient(client).report_turn("a", 1, "m", 1, content, TurnStep.FAILED, why, down=True)
         page.wait_for("the halt", "h1", "Rollout of m v1 is halted".__eq__)
         assert page.text(".warnings .problem") == f"a failed to switch to m v1: {why}"
         assert page.text(".placements .peers .failed") == f"✕ a failed to switch: {why} (down)"

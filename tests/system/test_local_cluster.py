@@ -207,7 +207,7 @@ def test_a_node_that_never_serves_is_stopped_in_time(tmp_path: Path) -> None:
     """Broken: ``up`` waits for ever, or leaves processes that do nothing."""
     silent = [sys.executable, "-c", "import signal; signal.pause()"]
     with pytest.raises(LocalError, match="n1 did not start in time: n1: silent"):
-        Cluster.up(1, data_dir=tmp_path / "c", command=silent, timeout_s=0.3)
+        Cluster.up(1, data_dir=tmp_path / "c", command=silent, deadline_s=0.3)
     assert processes_naming(tmp_path) == []
 
 

@@ -13,6 +13,7 @@ pytestmark = pytest.mark.full
 
 SUITE = """
 import pytest
+from tracker_raft.fleet.protocol.placements import ReportAgent
 from tracker_raft import P2PError, TrackerClient
 from tracker_raft.cluster import status
 
@@ -45,7 +46,7 @@ def test_gets_new_trackers_after_a_failure(tracker_cluster):
     assert seen != [tracker_cluster.pid("n1")]
     seen[:] = [tracker_cluster.pid("n1")]
     with TrackerClient() as client:
-        client.report_agent("left-running", host="h")
+        client.call(ReportAgent("left-running", "h"))
 
 
 def test_gets_new_trackers_that_no_earlier_agent_finds(tracker_cluster):

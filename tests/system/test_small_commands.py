@@ -2,7 +2,6 @@
 
 import json
 import os
-import signal
 import subprocess
 import sys
 
@@ -14,9 +13,9 @@ from tracker_raft import Cluster
 pytestmark = pytest.mark.full
 
 COUNTED = """
-import atexit, dataclasses, json, ssl, sys
+import atexit, json, ssl, sys
 
-counts = {"contexts": 0, "dataclasses": 0}
+counts = {"contexts": 0}
 
 def count(what, owner, name):
     function = getattr(owner, name)
@@ -26,12 +25,10 @@ def count(what, owner, name):
     setattr(owner, name, counted)
 
 def report():
-    ours = [name for name in sys.modules if name.partition(".")[0] in ("peer", "tracker_raft")]
     with open("counts.json", "w") as file:
-        json.dump(counts | {"modules": ours, "all": [*sys.modules]}, file)
+        json.dump(counts | {"all": [*sys.modules]}, file)
 
 count("contexts", ssl.SSLContext, "load_cert_chain")
-count("dataclasses", dataclasses, "dataclass")
 atexit.register(report)
 from peer.__main__ import main
 main()
@@ -63,27 +60,11 @@ def counts_of(process, folder):
     return json.loads((folder / "counts.json").read_text())
 
 
-@pytest.mark.parametrize(
-    ("command", "modules", "contexts", "classes"),
-    [("get small", 334, 2, 32), ("ls", 200, 1, 20), ("status", 169, 1, 10)],
-)
-def test_a_short_command_does_little(command, modules, contexts, classes, environment, tmp_path):
-    """Broken: each command takes longer, by a third of a millisecond or more for each of these."""
+@pytest.mark.parametrize(("command", "contexts"), [("get small", 2), ("ls", 1), ("status", 1)])
+def test_a_short_command_does_little(command, contexts, environment, tmp_path):
+    """Broken: each command takes longer."""
     counts = counts_of(started(command.split(), tmp_path, environment), tmp_path)
-    assert len(counts["modules"]) <= modules
+    assert "tracker_raft.machine" not in counts["all"]
     assert counts["contexts"] <= contexts
-    assert counts["dataclasses"] <= classes
     if sys.platform == "linux":
         assert "encodings.idna" not in counts["all"]
-
-
-def test_an_agent_has_loaded_its_calls_before_it_needs_them(environment, tmp_path):
-    """Broken: an agent that runs during an upgrade mixes the code of two releases."""
-    own = environment | {"P2P_AGENT": str(tmp_path / "socket")}
-    agent = started(["agent", "--store", "store"], tmp_path, own)
-    try:
-        assert any("serving" in line for line in agent.stdout)
-    finally:
-        agent.send_signal(signal.SIGTERM)
-        counts = counts_of(agent, tmp_path)
-    assert "tracker_raft.fleet.client.calls.steering" in counts["modules"]

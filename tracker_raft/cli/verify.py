@@ -73,7 +73,7 @@ def _check_backup(path: Path, as_json: bool) -> None:
 
 def _node_directories(data_dir: Path) -> list[Path]:
     """``data_dir`` itself, or the node directories of the cluster in it."""
-    from tracker_raft.raft.startup.data_directory import contents
+    from tracker_raft.raft.startup.emptiness import contents
 
     if not (data_dir / "cluster.json").exists():
         return [data_dir]

@@ -17,7 +17,7 @@ from tracker_raft.cluster.process import log_tail
 from tracker_raft.cluster.state import NodePlace
 from tracker_raft.config import NODE_ID
 from tracker_raft.errors import BadRequest, LocalError, NotFound, P2PError
-from tracker_raft.raft.startup.data_directory import contents
+from tracker_raft.raft.startup.emptiness import contents
 from tracker_raft.support.system import real_time as time
 
 LOCK_S = 10.0

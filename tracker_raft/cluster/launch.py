@@ -40,7 +40,7 @@ from tracker_raft.errors import BadRequest, Damaged, LocalError
 from tracker_raft.identity import own_clusters
 from tracker_raft.identity.credentials import DIRECTORY, Credentials
 from tracker_raft.identity.signer_trust import SignerTrust
-from tracker_raft.raft.startup.data_directory import contents
+from tracker_raft.raft.startup.emptiness import contents
 from tracker_raft.settings import NO_IDENTITY
 from tracker_raft.support.output.log_format import FORMATS, LOG_LEVELS
 from tracker_raft.support.system import real_time as time

@@ -286,7 +286,6 @@ def child_environment() -> dict[str, str]:
     Relative places in ``PYTHONPATH`` become absolute, because the child has another working
     directory.
     """
-    # Imported here: only a command that starts a child needs it.
     environment = dict(os.environ)
     for name in ("P2P_NODE_TRUST", "P2P_NODE_SECRET", "P2P_NODE_SECRET_FILE"):
         environment.pop(name, None)  # a local cluster has an identity of its own

@@ -270,10 +270,15 @@ def _builder(
         .issuer_name(issuer)
         .public_key(public)
         .serial_number(x509.random_serial_number())
-        .not_valid_before(start or now - BACKDATED)
-        .not_valid_after(now + datetime.timedelta(days=days))
+        .not_valid_before(_of_present_class(start or now - BACKDATED))
+        .not_valid_after(_of_present_class(now + datetime.timedelta(days=days)))
         .add_extension(x509.SubjectKeyIdentifier.from_public_key(public), critical=False)
     )
+
+
+def _of_present_class(moment: datetime.datetime) -> datetime.datetime:
+    """freezegun replaces the class, and ``cryptography`` insists on the one that it sees first."""
+    return datetime.datetime.fromtimestamp(moment.timestamp(), datetime.UTC)
 
 
 def _usage(*, signs_certificates: bool) -> x509.KeyUsage:

@@ -14,11 +14,11 @@ from __future__ import annotations
 import base64
 import os
 import zlib
+from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 import msgpack
-from msgspec import Struct
 
 from tracker_raft.errors import BadRequest, Damaged
 from tracker_raft.identity import credentials, signer_trust
@@ -38,7 +38,8 @@ MARKER: Final = "from-secret"
 _EXPECTED: Final = f"expected the line that '{APP} new-secret' or '{APP} show-secret' prints"
 
 
-class ClusterSecret(Struct, frozen=True):
+@dataclass(frozen=True, slots=True, repr=False)
+class ClusterSecret:
     """The parts of a secret. ``former`` has the hashes of the trackers' earlier authorities."""
 
     issuer: Issuer
@@ -65,10 +66,6 @@ class ClusterSecret(Struct, frozen=True):
             MARKER: b"",
         }
         self.issuer.admit(directory, node, more=more)
-
-    def __repr__(self) -> str:
-        """Show no secret, which a traceback with local variables would print."""
-        return "<ClusterSecret>"
 
 
 def new_secret() -> str:

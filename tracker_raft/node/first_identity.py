@@ -60,8 +60,6 @@ def is_wanted(
 
 def _was_started(data_dir: Path) -> bool:
     """Whether a tracker ran in this directory. A restored one did not run yet."""
-    # Imported here: it loads the consensus code.
-
     if not data_dir.is_dir():
         return False
     storage = Directory(data_dir)
@@ -73,23 +71,17 @@ def _was_started(data_dir: Path) -> bool:
 
 def is_blank(data_dir: Path) -> bool:
     """Whether the directory has no entry of any cluster."""
-    # Imported here: it loads the consensus code.
-
     return not data_dir.is_dir() or unused.is_blank(data_dir)
 
 
 def _had_identity(data_dir: Path) -> bool:
     """Whether a cluster with identity has used the directory."""
-    # Imported here: it loads the consensus code.
-
     return (use := use_of(data_dir)) is not None and use.had_identity
 
 
 def _require_fitting(data_dir: Path, *, by_secret: bool) -> None:
     """Raise :class:`LocalError` if a certificate from a token or a secret would cut a used
     directory off from its own cluster, or put it into another."""
-    # Imported here: they load the consensus code.
-
     if (use := use_of(data_dir)) is None or (use.is_alone and by_secret):
         return
     if use.is_alone:
@@ -170,8 +162,6 @@ def choose_trust(
 def _renew(own: Credentials) -> None:
     """Replace a certificate that is not valid, because a tracker that joins needs one before it
     runs. The running tracker tries again after a failure, and reports it."""
-    # Imported here: it is slow, and rarely needed.
-
     if not (own.directory / NEXT).exists():  # else only the log says which authority counts
         with suppress(OSError, P2PError):
             now = datetime.fromtimestamp(real_time.time(), UTC)
@@ -188,13 +178,9 @@ def prepare(directory: Path, node: str, line: JoinToken | None, advertised: Addr
     found = Credentials.found(directory)
     if found is None:
         if line is None:
-            # Imported here: it is slow, and needed only once.
-
             found_identity(directory, node)
             log.info("created a new cluster, with its certificate authorities in %s", directory)
         else:
-            # Imported here: it loads the client, which a running tracker does not need.
-
             _require_fitting(directory.parent, by_secret=False)
             log.info(
                 "joined the cluster as %s; the other trackers refuse its connections until it has "

@@ -106,8 +106,6 @@ def ask_cluster(
 
 
 def _ask(address: Address, identity: Credentials | None) -> tuple[str, tuple[Member, ...]]:
-    # Imported here: it loads the client, which a running tracker does not need.
-
     status = ask_status(address, identity=identity)
     members = tuple(
         Member(str(row["node"]), Address.parse(str(row["raft"]))) for row in status["members"]
@@ -164,8 +162,6 @@ class SelfAddition:
             self._thread.join()
 
     def _run(self) -> None:
-        # Imported here, as in _ask.
-
         forks.watch_thread()
         identity = self._identity or NO_IDENTITY
         with (

@@ -370,7 +370,6 @@ class TrackerNode:
     def client(self) -> TrackerClient:
         """A client of the cluster with this tracker's identity. It fails over to the other
         trackers, as any client does, and closes with this one."""
-        # Imported here: the command needs no client, and each module delays its failover.
         config = self._started()
         if self._is_closed:
             raise LocalError(f"tracker {self.id} is closed, and so is its client")
@@ -525,8 +524,6 @@ class TrackerNode:
             self._report(self._error)
 
     def _serve(self, config: NodeConfig, addition: joining.SelfAddition | None) -> None:
-        # Imported here: they load asyncio and the consensus code, which other commands do not need.
-
         def bound() -> None:
             if addition is not None:
                 addition.start()

@@ -39,6 +39,7 @@ The other operations are grouped by subject. Read them when you need them:
 The rest are formats and phrases that both sides must agree on:
 
 * :mod:`.deletion_rules` has the table of what may be deleted.
+* :mod:`.wide_tags` has the refusal that old logs have recorded for some tags.
 * :mod:`.name_patterns` says which names a search finds.
 * :mod:`.plain_words` names each operation for error messages. :mod:`.revocation` recognises the
   refusal of a revoked certificate.

@@ -221,6 +221,4 @@ def _accepted(issuer: Issuer) -> dict[str, Any]:
 
 def _key_id(request: bytes) -> str:
     """The id of the key in a certificate request. Raises :class:`BadRequest`."""
-    # Imported here like the issuer.
-
     return key_id(request)

@@ -75,8 +75,6 @@ async def keep_valid(
 
 def _check_authority(credentials: Credentials, now: datetime.datetime) -> None:
     """Log an error if the trackers' authority is not valid. No renewal mends that."""
-    # Imported here: it is slow, and only trackers with identity need it.
-
     with suppress(P2PError, OSError):  # a renewal reports it
         present = ssl.DER_cert_to_PEM_cert(credentials.authorities(Trust.TRACKERS)[0])
         if problem := date_problem(present.encode(), now):

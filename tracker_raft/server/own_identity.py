@@ -80,8 +80,6 @@ class OwnIdentity:
         }
 
     def _make_authorities(self, credentials: Credentials) -> None:
-        # Imported here: it is slow, and only trackers with identity need it.
-
         self.authorities = Authorities(credentials, self._replica, self._links)
 
     def start(self) -> None:

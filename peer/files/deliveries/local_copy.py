@@ -10,11 +10,11 @@ from collections.abc import Callable, Sequence
 from copy import replace
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
 from peer.content.manifest import Manifest, content_id
+from peer.files.deliveries.inventory import Inventory
 from peer.files.destination import part_path
 from peer.files.partials.leftovers import existing_partial
 from peer.files.partials.partial import is_held, remove_left
@@ -26,9 +26,6 @@ from tracker_raft.errors import LocalError, P2PError
 from tracker_raft.protocol.fields import ContentId
 from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.system import real_time as time
-
-if TYPE_CHECKING:
-    from peer.files.deliveries.inventory import Inventory
 
 OTHERS_POLL_S = 0.2
 SCANS_MAX = 3

@@ -190,7 +190,12 @@ class Push:
             release = self._released = self._clock.patiently(lambda: self._release(version))
             if request.wait:
                 self._clock.patiently(lambda: rollouts.check_placed(self._client, request))
-            self._clock.patiently(self._find_agents)
+            try:
+                self._clock.patiently(self._find_agents)
+            except NotPushed:
+                with suppress(TooFewHosts):  # an agent would not help a user who may not push
+                    release.check()
+                raise
             self._clock.patiently(lambda: self._with_hosts(release.check))
             # A version that exists keeps its signature.
             doubt = self._clock.patiently(self._check_signer) if version is None else ""

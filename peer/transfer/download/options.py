@@ -3,22 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
 from peer.content.manifest import Manifest
+from peer.files.deliveries.inventory import Inventory
+from peer.files.deliveries.ownership import Ownership
 from peer.files.destination import (
     FreeBytes,
 )
+from peer.files.live_fetch import LiveFetch
 from peer.files.partials.relay import Relay
 from peer.files.partials.resume import LocalPieces
 from peer.files.source.scanned import Scanned
-
-if TYPE_CHECKING:
-    from peer.files.deliveries.inventory import Inventory
-    from peer.files.deliveries.ownership import Ownership
-    from peer.files.live_fetch import LiveFetch
 
 
 class DownloadOptions(Struct, frozen=True):

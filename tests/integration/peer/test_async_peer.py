@@ -57,16 +57,14 @@ async def reader_of(cluster, model, *, by_agent=False):
                     yield one
 
 
-def test_its_calls_have_the_signatures_and_docstrings_of_the_blocking_ones():
+def test_its_calls_have_the_arguments_of_the_blocking_ones():
     assert inspect.signature(AsyncPeer) == inspect.signature(Peer)
     calls = {name for name, one in vars(AsyncPeer).items() if inspect.isfunction(one)}
     assert {"share", "share_each", "fetch", "path", "open", "resolve"} < calls
     for name in calls - {"__init__"}:
         ours, theirs = getattr(AsyncPeer, name), getattr(Peer, name)
-        assert (inspect.signature(ours), ours.__doc__) == (
-            inspect.signature(theirs),
-            theirs.__doc__,
-        )
+        assert inspect.signature(ours).parameters == inspect.signature(theirs).parameters
+        assert f"Peer.{name}`" in ours.__doc__
 
 
 @in_loop

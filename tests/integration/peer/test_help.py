@@ -230,7 +230,8 @@ def filled(cls):
 
 
 HOLDERS = [
-    *map(filled, (NodeOptions, SavedAuthorities, ClusterSecret)),
+    *map(filled, (NodeOptions, SavedAuthorities)),
+    ClusterSecret(MARK, MARK, MARK),
     peer.Settings(on_switch=MARK, origins=(f"https://u:{MARK}@h/",)),
     NameCommand("m", MARK),
     Name("m", MARK),

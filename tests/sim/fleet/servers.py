@@ -20,7 +20,7 @@ from tracker_raft.errors import LocalError
 from tracker_raft.fleet.protocol.placements import AwaitAssignments
 from tracker_raft.fleet.protocol.turns import ReportTurn
 from tracker_raft.protocol.operation_list import WRITES
-from tracker_raft.versions import TURNS_SINCE
+from tracker_raft.versions import SERVED
 
 FAILS, HANGS = "exit status 1: shape mismatch", "it did not end within its time limit"
 CRASHES = "exit status 52: the server has crashed"
@@ -212,7 +212,7 @@ class SwitchFleet(Fleet):
     """Its trackers are at cluster version 5, as during an upgrade. :mod:`.rollout_fleet` has the
     present version."""
 
-    VERSION, CHECKS = TURNS_SINCE, SwitchChecks
+    VERSION, CHECKS = SERVED, SwitchChecks
     LIMIT_S = 20.0
     """The time limit of a command that hangs."""
 

@@ -37,7 +37,8 @@ from tracker_raft.raft.log.segments import PREFIX
 from tracker_raft.raft.membership.known_identities import NAME as MEMBERS_NAME
 from tracker_raft.raft.snapshot.file import NAME as SNAPSHOT_NAME
 from tracker_raft.raft.startup.bootstrap import LastState, bootstrap, last_state, next_era
-from tracker_raft.raft.startup.data_directory import LOCK_NAME, REMOVED_NAME, owned
+from tracker_raft.raft.startup.data_directory import REMOVED_NAME, owned
+from tracker_raft.raft.startup.emptiness import LOCK_NAME
 from tracker_raft.support.arguments import checked
 from tracker_raft.support.as_json import AsJson
 from tracker_raft.support.system.durable import sync_directory

@@ -46,7 +46,7 @@ from tracker_raft.raft.log.directory import Directory
 from tracker_raft.raft.snapshot.file import NAME as SNAPSHOT_NAME
 from tracker_raft.raft.snapshot.file import IncomingSnapshot, Snapshot
 from tracker_raft.raft.startup.bootstrap import bootstrap, next_era
-from tracker_raft.raft.startup.data_directory import contents
+from tracker_raft.raft.startup.emptiness import contents
 from tracker_raft.support.arguments import checked
 from tracker_raft.support.as_json import AsJson
 

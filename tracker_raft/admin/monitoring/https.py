@@ -148,8 +148,6 @@ class Https:
         if (given := self._config.certificate) is not None:
             return _Shown(context, base, load_given(context, given, self._config.key))
         assert own is not None
-        # Imported here: it is slow, and a cluster without identity does not need it.
-
         signed, for_browsers = Issuer.load(own.directory).for_https(self._hosts)
         context.fallback = _new_context(own)
         _load(context, signed, own.directory.parent)

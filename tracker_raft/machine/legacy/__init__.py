@@ -9,5 +9,4 @@ modules that choose between the two. The number in a name is the last version th
 
 * :mod:`.retention7` chooses the versions that a new one displaces.
 * :mod:`.decoding` hides the later fields of an operation. Each new field gets a line there.
-* :mod:`.wide_tags` refuses the tags that releases before 0.4.0 could not read.
 """

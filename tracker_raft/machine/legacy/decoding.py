@@ -9,12 +9,12 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from tracker_raft.machine.legacy.wide_tags import refuse_logged_tags
 from tracker_raft.machine.other_parts import LaterFields
 from tracker_raft.protocol.files import UNDO_FIELDS
 from tracker_raft.protocol.meta import META_FIELDS
 from tracker_raft.protocol.operation import Operation
 from tracker_raft.protocol.operation_list import too_early
+from tracker_raft.protocol.wide_tags import refuse_logged_tags
 from tracker_raft.versions import Features
 
 

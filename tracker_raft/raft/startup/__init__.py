@@ -6,4 +6,5 @@
 * :mod:`verify`: checks it and changes nothing
 * :mod:`bootstrap`: writes the first state of a new cluster
 * :mod:`data_directory`: locks it, and reads its cluster and whether its node was removed
+* :mod:`emptiness`: says whether it is empty
 """

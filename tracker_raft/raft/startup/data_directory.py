@@ -10,31 +10,15 @@ from pathlib import Path
 
 from tracker_raft.errors import LocalError, P2PError
 from tracker_raft.raft.log.directory import Directory
+from tracker_raft.raft.startup.emptiness import LOCK_NAME
 from tracker_raft.raft.startup.verify import identity_of
 from tracker_raft.support.system import forks, locks
 from tracker_raft.support.system.own_files import FILE_MODE, make_directories
 
 log = logging.getLogger(__name__)
 
-LOCK_NAME = "lock"
 REMOVED_NAME = "removed"
 """File in the data directory of a removed node, with the reason."""
-LOST_AND_FOUND = "lost+found"
-"""The directory that a new ext4 volume has at its top."""
-
-
-def contents(directory: Path) -> list[str]:
-    """Return the sorted names that keep a data directory from being empty. Raises ``OSError``.
-
-    This is the rule of every command. ``lost+found``, dot files and the lock do not count, so a new
-    volume and the home of a service user are empty. So is a directory that does not exist.
-    """
-    try:
-        names = [entry.name for entry in directory.iterdir()]
-    except FileNotFoundError:
-        return []
-    ignored = LOST_AND_FOUND, LOCK_NAME
-    return sorted(name for name in names if name not in ignored and not name.startswith("."))
 
 
 @contextmanager
@@ -94,7 +78,6 @@ def why_removed(directory: Path) -> str | None:
 
 def known_cluster(data_dir: Path) -> str | None:
     """The name of the cluster in a directory that was used before; None for a new one."""
-    # Imported here: it loads the consensus code, which is rarely needed at this point.
 
     if data_dir.is_dir():
         storage = Directory(data_dir)

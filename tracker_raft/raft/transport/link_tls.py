@@ -88,8 +88,6 @@ class LinkTls:
         """The id of the key that the other side has proved to own; empty without TLS."""
         if not is_secure(transport):
             return ""
-        # Imported here: it is slow, and only trackers with identity need it.
-
         return certified_key(transport.get_extra_info("ssl_object").getpeercert(True))
 
 

@@ -225,7 +225,9 @@ def test_a_stale_hash_cache_gives_no_wrong_bytes(peer, trackers, tmp_path, monke
     monkeypatch.setenv(hash_cache.ENVIRONMENT, str(tmp_path / "cache"))
     monkeypatch.setattr(scan, "CONTENT_BYTES_MIN", 0)
     for module in ("listing", "scanned"):
-        monkeypatch.setattr(f"peer.files.{module}.stamps_of", lambda _: hash_cache.stamps_of(first))
+        monkeypatch.setattr(
+            f"peer.files.source.{module}.stamps_of", lambda _: hash_cache.stamps_of(first)
+        )
     monkeypatch.setattr(hash_cache, "is_settled", lambda *_: True)
     path = tmp_path / "cached"
     path.write_bytes(LARGE[::-1])

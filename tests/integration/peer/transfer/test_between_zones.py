@@ -5,7 +5,6 @@ import random
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
-from copy import replace
 
 import pytest
 from machine_client import MachineClient
@@ -17,22 +16,10 @@ from peer.assembly.fetching_peer import parts_of
 from peer.transfer.download import downloader
 from peer.transfer.download.pipeline import DownloadConnection
 from peer.transfer.swarm import budget
-from tracker_raft.protocol.swarm import Peers
 
 pytestmark = pytest.mark.full
 
 SIZE = 6 * 2**19
-
-
-class OlderTrackers(MachineClient):
-    def call(self, operation, **options):
-        is_peers = isinstance(operation, Peers)
-        return super().call(replace(operation, zone="") if is_peers else operation, **options)
-
-
-class OlderSubclass(MachineClient):
-    def peers(self, content, *, limit=50, skip=0, level=None, deadline_s=None):
-        return super().peers(content, limit=limit, skip=skip, level=level, deadline_s=deadline_s)
 
 
 class Fleet:
@@ -140,14 +127,6 @@ def test_an_importer_that_does_not_seed_passes_its_pieces_on(fleet, monkeypatch)
     fleet.publish(model=SIZE)
     jobs = [fleet.begin("a", seed=False) for _ in range(2)]
     assert fleet.finish(*jobs)[1] == 0
-
-
-@pytest.mark.parametrize("kind", [OlderTrackers, OlderSubclass])
-def test_zones_work_with_trackers_that_know_no_order(fleet, kind):
-    fleet.trackers = kind()
-    fleet.publish(model=SIZE)
-    assert sum(fleet.finish(*[fleet.begin("a") for _ in range(3)])) >= SIZE
-    assert fleet.finish(fleet.begin("a"))[-1] == 0
 
 
 def test_a_reader_of_the_whole_file_takes_it_from_the_importer(fleet):

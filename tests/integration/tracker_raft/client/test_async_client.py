@@ -18,7 +18,6 @@ from tracker_raft import (
     TrackerClient,
     testing,
 )
-from tracker_raft.client import tracker_client
 from tracker_raft.client.transport.requester import Requester
 from tracker_raft.support import async_wrappers
 
@@ -60,7 +59,7 @@ def test_a_blocking_program_does_not_import_asyncio():
 @pytest.mark.full
 @in_loop
 async def test_calls_and_listings_give_what_the_blocking_ones_give(cluster, monkeypatch):
-    monkeypatch.setattr(tracker_client, "FILES_PAGE", 2)
+    monkeypatch.setattr("tracker_raft.client.calls.names.FILES_PAGE", 2)
     monkeypatch.setattr(async_wrappers, "BATCH", 3)
     names = [f"m/{number}" for number in range(7)]
     async with async_client(cluster) as client:

@@ -8,7 +8,7 @@ from waiting import LIMIT_S
 from tracker_raft import Cluster, LocalError, TrackerClient, TrackerNode
 from tracker_raft.admin.backup.restore import restore_cluster, restore_node
 from tracker_raft.admin.backup.take import take_backup
-from tracker_raft.raft.startup.data_directory import contents
+from tracker_raft.raft.startup.emptiness import contents
 
 SLOWLY = {"deadline_s": LIMIT_S, "election_timeout_s": 2}
 

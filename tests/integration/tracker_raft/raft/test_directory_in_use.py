@@ -7,7 +7,8 @@ import warnings
 import pytest
 
 from tracker_raft import Cluster, LocalError
-from tracker_raft.raft.startup.data_directory import LOCK_NAME, owned
+from tracker_raft.raft.startup.data_directory import owned
+from tracker_raft.raft.startup.emptiness import LOCK_NAME
 
 
 def refusal(directory):

@@ -13,7 +13,8 @@ import pytest
 from tracker_raft.config import Address, Member, NodeConfig
 from tracker_raft.errors import LocalError
 from tracker_raft.node.tracker import Tracker
-from tracker_raft.raft.startup.data_directory import LOCK_NAME, owned
+from tracker_raft.raft.startup.data_directory import owned
+from tracker_raft.raft.startup.emptiness import LOCK_NAME
 
 
 @pytest.mark.parametrize("deleted", [False, True])

@@ -155,7 +155,8 @@ class Asked:
         return numbers, DECODER.parse(body, ROWS_SINCE), deadline_s, word
 
 
-OLD, NEW = Asked(ROWS_SINCE - 1), Asked(SERVED)
+LONG_WAY, NEW = Asked(SERVED), Asked(SERVED)
+LONG_WAY.server.requests.handlers[Publish.op] = LONG_WAY.server.requests.write
 
 
 @pytest.mark.full
@@ -163,11 +164,11 @@ OLD, NEW = Asked(ROWS_SINCE - 1), Asked(SERVED)
 def test_a_publish_by_the_short_way_is_the_same_publish(
     fields: dict[str, Any], lacking: list[str]
 ) -> None:
-    """Broken: what a publish is, or why it is refused, depends on the version of the cluster."""
+    """Broken: what a publish is, or why it is refused, depends on the way that it takes."""
     message = {"id": 1, "op": "publish", **fields}
     for name in lacking:
         del message[name]
-    assert NEW.outcome(message) == OLD.outcome(message)
+    assert NEW.outcome(message) == LONG_WAY.outcome(message)
 
 
 def test_a_publish_is_logged_as_an_array() -> None:

@@ -235,8 +235,8 @@ def test_a_fetch_outlives_its_tickets_and_an_outage(
         seeder = parts_of(sharing).service.start().seeder
         gate = Gate().hold(seeder)
         seeder.on_left = lambda sent: left.append(cluster.now_s)
-        assert fetching.sources.tls is not None
-        tickets = fetching.sources.tls.tickets
+        assert parts_of(fetching).fetcher.sources.tls is not None
+        tickets = parts_of(fetching).fetcher.sources.tls.tickets
 
         def pass_time(moment: Progress) -> None:
             """Whenever a new ticket was shown on every connection, until it is due again."""

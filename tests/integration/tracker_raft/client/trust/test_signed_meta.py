@@ -4,7 +4,6 @@ import time
 from copy import replace
 
 import pytest
-from waiting import succeeding
 
 from tracker_raft import Cluster, NewFile, NotTrusted, TrackerClient
 from tracker_raft.client.trust.verification import Verification
@@ -19,7 +18,6 @@ def test_a_changed_record_is_not_trusted(tmp_path):
         Cluster.up(1, data_dir=tmp_path / "data") as cluster,
         TrackerClient(cluster.endpoints) as client,
     ):
-        succeeding(lambda: client.require_meta({"step": 1}))
         client.publish("one", **FILE, meta={"step": 1})
         batch = client.publish_many([NewFile(n, **FILE) for n in "abcde"], meta={"step": 1})
         client.publish_many([NewFile(n, **FILE) for n in "xyz"])
@@ -51,7 +49,6 @@ def test_trackers_without_identity_record_their_own_time(tmp_path):
         Cluster.up(1, data_dir=tmp_path / "data", secure=False) as cluster,
         TrackerClient(cluster.endpoints) as client,
     ):
-        succeeding(lambda: client.require_meta({"step": 1}))
         before_ms = time.time_ns() // 1_000_000
         record = client.publish("m", **FILE).file
         assert before_ms <= record.published_ms <= time.time_ns() // 1_000_000
