@@ -173,7 +173,7 @@ class PeerConnection:
 
     def end_use(self) -> bool:
         """Release the connection at the peer, and return whether it may be used again."""
-        if self._is_aborted:
+        if self._is_aborted or not self.features:  # a peer that refuses the hello names none
             return False
         self.was_used, frame = True, messages.encode_request(0, messages.Release())
         try:
