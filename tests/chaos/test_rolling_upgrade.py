@@ -131,7 +131,7 @@ def test_an_upgraded_cluster_gets_an_identity_under_load(
 
 
 @pytest.mark.full
-def test_the_release_before_stops_in_a_cluster_that_has_gone_on(tmp_path: Path) -> None:
+def test_the_release_before_is_refused_by_a_cluster_that_has_gone_on(tmp_path: Path) -> None:
     """Broken: a tracker taken back too late passes over what it does not know, and diverges."""
     with machines(tmp_path) as there:
         cluster = there.cluster
@@ -139,9 +139,10 @@ def test_the_release_before_stops_in_a_cluster_that_has_gone_on(tmp_path: Path) 
         cluster.terminate("n1")
         there.install("n1", old=True)
         cluster.restart("n1", wait=False)
-        wait_until(lambda: cluster.pid("n1") is None, "it stops")
-        said = cluster.log_path("n1").read_text(encoding="utf-8")
-        assert "'raise_version' is not known to this version" in said
+        log = cluster.log_path("n1")
+        wait_until(lambda: "links only with 0.10.0 or later" in log.read_text(), "it is refused")
+        assert cluster.reports()[0].get("leader") is None
+        cluster.kill("n1")
         there.restart("n1")
         with TrackerClient(cluster.endpoints) as client:
             assert client.list().files == ()

@@ -231,7 +231,8 @@ def test_a_partial_and_a_loaded_version_of_a_network_volume_are_found(old, new, 
                 assert loaded(old) == "one"
             with old.serving("share", "large", "--name", "large"):
                 assert old.python("-c", DIES_BEFORE_ITS_RENAME, volume / "large") == ""
-                assert int(new.python("-c", FETCH, volume / "large")) == len(data)
+        with new.cluster("data", trackers=1), new.serving("share", "large", "--name", "large"):
+            assert int(new.python("-c", FETCH, volume / "large")) == len(data)
         assert (volume / "large").read_bytes() == data
         shutil.rmtree(volume / "model")
         assert loaded(new) == "one"  # without trackers

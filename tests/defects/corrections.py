@@ -42,7 +42,7 @@ from tracker_raft.raft.proposals.forwarding import Forwarding
 from tracker_raft.raft.proposals.queue import ProposalQueue
 from tracker_raft.raft.proposals.read_index import Reads
 from tracker_raft.raft.snapshot.manager import SnapshotManager
-from tracker_raft.raft.startup import verify
+from tracker_raft.raft.startup import data_directory
 from tracker_raft.server import time_slices
 from tracker_raft.server.time_slices import RoundBudget
 from tracker_raft.support.boundary import Boundary
@@ -111,7 +111,7 @@ def _by_log(genuine: Any, storage: Storage) -> Identity | None:
     return Identity("", "", "") if is_begun else genuine(storage)
 
 
-A_BEGUN_LOG_HIDES_THE_SNAPSHOT = wrapped(verify, "identity_of", _by_log)
+A_BEGUN_LOG_HIDES_THE_SNAPSHOT = wrapped(data_directory, "identity_of", _by_log)
 
 
 def _files_only(genuine: Any, file: int, operation: int) -> None:

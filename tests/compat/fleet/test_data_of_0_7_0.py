@@ -90,9 +90,9 @@ def test_merged_versions_and_the_retention_of_a_name_open_whole(old, new, tmp_pa
     with new.cluster("data", trackers=1), new.serving(*AGENT):
         assert_whole("data")
         assert_has(new, "set@v2", "mon tue")
-        assert_has(old, "set@v3", "mon tue wed")
+        assert_has(new, "set@v3", "mon tue wed")
         push(new, "set", "fri", *on_stable)
-        push(old, "set", "sat", *on_stable)
+        push(new, "set", "sat", *on_stable)
         assert_has(new, "set@v6", "mon wed thu fri sat")
         assert written.keys() - registry(new, "data").keys() == {"set@v2", "set@v3"}
 

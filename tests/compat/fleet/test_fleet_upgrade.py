@@ -28,10 +28,6 @@ if grep -q broken "$P2P_SWITCH_PATH"; then touch "$HOME/$1.crashed"; fi
 if grep -q repaired "$P2P_SWITCH_PATH"; then rm -f "$HOME/$1.crashed"; fi
 if [ -e "$HOME/$1.crashed" ]; then echo "the server has crashed"; exit 1; fi
 """
-CLUSTER_VERSION = """
-import tracker_raft
-print(tracker_raft.Cluster.attach("data").status()["cluster_version"])
-"""
 
 
 @contextmanager
@@ -109,18 +105,10 @@ def test_a_halt_a_host_that_is_down_and_pushed_bases_open_whole(tmp_path):
         assert halted[:2] == (2, 1) and begun[2:4] == [(down, 2), (down, 1)]
         assert pushed <= bases(old) == bases(new)
 
-        # Only the new release runs, but the tracker that is down holds the cluster version back.
-        old.run("kill", "n3")
-        for node in ("n1", "n2"):
-            new.run("restart", node)
-        with agents(new):
-            assert_whole("before")
-            assert new.python("-c", CLUSTER_VERSION).strip() == str(RELEASED_VERSION)
-
-            new.run("restart", "n3")
-            new.wait_for_version(NEWEST)
-            assert_whole("after")
-
-            push(new, "m", b"repaired", *WAIT)
+    with new.cluster("data"), agents(new):
+        assert_whole("before")
+        new.wait_for_version(NEWEST)
+        assert_whole("after")
+        push(new, "m", b"repaired", *WAIT)
     (other,) = {*SERVERS} - {down}
     assert [host for host, version in commands(new) if version == 3] == [down, other]

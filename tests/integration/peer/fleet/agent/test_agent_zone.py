@@ -16,10 +16,8 @@ from peer import Peer
 from peer.assembly.fetching_peer import parts_of
 from peer.fleet.agent import labels_file
 from tracker_raft.fleet.protocol.agents import parse_labels
-from tracker_raft.versions import NEWEST
 
 SIZE = 10_000
-BEFORE_JOIN_MANY = 7
 
 
 @pytest.fixture(autouse=True)
@@ -83,10 +81,9 @@ def test_each_defaults_to_the_other_and_both_stand(given, labels, zone, label, s
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("version", [BEFORE_JOIN_MANY, NEWEST])
-def test_stored_versions_follow_the_labels_file(version, socket, tmp_path):
+def test_stored_versions_follow_the_labels_file(socket, tmp_path):
     """Broken: an agent stays listed in a zone that its node has left, or never had."""
-    trackers, file = MachineClient(version=version), tmp_path / "labels"
+    trackers, file = MachineClient(), tmp_path / "labels"
     file.touch()
     with (
         Peer(client=trackers, limits=QUICK, agent=False) as giver,

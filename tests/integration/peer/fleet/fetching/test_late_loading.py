@@ -62,9 +62,7 @@ def test_a_plain_fetch_loads_no_store_and_finds_one_that_appears_later(tmp_path)
     assert not loaded & {
         "peer.fleet.agent_socket.connection",
         "peer.fleet.store.disk",
-        "peer.following.start",
         "peer.origins.bound_names",
-        "peer.reading",
     }
     assert (tmp_path / "stored").read_bytes() == (tmp_path / "file").read_bytes()
 

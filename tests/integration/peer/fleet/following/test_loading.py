@@ -193,7 +193,7 @@ def test_a_new_deployment_has_the_way_back_and_zip_archives_keep_theirs(publishe
 
 LOCKED = """
 import os, threading, time, peer
-from peer.following import family
+from peer.fleet.following import family
 family.FORK_S = float(os.environ["FORK_S"])
 lock, begun, forked = threading.Lock(), threading.Event(), threading.Event()
 def load(fetched):
