@@ -19,7 +19,6 @@ from bench.harness.children import End
 from bench.harness.memory import WarmMemory
 from bench.rivals import torrents
 from bench.rivals.rqbit_ends import Tracker
-from peer.assembly.fetching_peer import parts_of
 from tracker_raft.identity import authority, credentials
 from tracker_raft.identity.credentials import Trust
 from tracker_raft.identity.principal import AccessRole
@@ -160,7 +159,7 @@ def run(contender: Contender, source: Path, size: int, memory: WarmMemory) -> di
     with ExitStack() as lent:
         with ExitStack() as stack:
             ends = [
-                stack.enter_context(parts_of(contender).fetcher(number))
+                stack.enter_context(contender.fetcher(number))
                 for number in range(len(contender.outputs))
             ]
             everybody = [*contender.seeders, *ends]

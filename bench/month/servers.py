@@ -14,7 +14,6 @@ from pathlib import Path
 from typing import Final
 
 from bench.month.supervisor import Unit
-from tracker_raft.client.swarm_client import SwarmClient
 
 _GUNICORN: Final = "gunicorn bench.month.app:wsgi --workers 2 --bind unix:{}"
 _UVICORN: Final = "uvicorn bench.month.app:asgi --lifespan off --no-access-log --uds {}"
@@ -45,7 +44,7 @@ class Server:
     def end(self, how: signal.Signals) -> None:
         self._ended.set()
         self.unit.stop(how)
-        SwarmClient(self._client).join()
+        self._client.join()
 
     def answers(self, since_s: float = 0.0) -> list[int]:
         """Return the versions that answered the requests begun since then, with 0 for a failure."""

@@ -61,7 +61,7 @@ def test_its_calls_have_the_arguments_of_the_blocking_ones():
     assert inspect.signature(AsyncPeer) == inspect.signature(Peer)
     calls = {name for name, one in vars(AsyncPeer).items() if inspect.isfunction(one)}
     assert {"share", "share_each", "fetch", "path", "open", "resolve"} < calls
-    for name in calls - {"__init__"}:
+    for name in (one for one in calls if not one.startswith("_")):
         ours, theirs = getattr(AsyncPeer, name), getattr(Peer, name)
         assert inspect.signature(ours).parameters == inspect.signature(theirs).parameters
         assert f"Peer.{name}`" in ours.__doc__

@@ -20,7 +20,7 @@ from tracker_raft.errors import LocalError
 from tracker_raft.fleet.protocol.placements import AwaitAssignments
 from tracker_raft.fleet.protocol.turns import ReportTurn
 from tracker_raft.protocol.operation_list import WRITES
-from tracker_raft.versions import SERVED
+from tracker_raft.versions import TURNS_SINCE
 
 FAILS, HANGS = "exit status 1: shape mismatch", "it did not end within its time limit"
 CRASHES = "exit status 52: the server has crashed"
@@ -209,10 +209,10 @@ class ServingHost(Host):
 
 
 class SwitchFleet(Fleet):
-    """Its trackers are at cluster version 5, as during an upgrade. :mod:`.rollout_fleet` has the
-    present version."""
+    """Its trackers have the rules of cluster version 5, which replay old logs.
+    :mod:`.rollout_fleet` has the present version."""
 
-    VERSION, CHECKS = SERVED, SwitchChecks
+    VERSION, CHECKS = TURNS_SINCE, SwitchChecks
     LIMIT_S = 20.0
     """The time limit of a command that hangs."""
 

@@ -263,7 +263,7 @@ def test_duckdb_sees_each_version_of_a_tag(trackers, giver, name, tmp_path):
                 db.sql(f"copy (select {number} as n) to '{top / file}'")
             giver.share(top.parent, name, replace=True)
         for version in (1, 2, 1):
-            giver.trackers.tag(name, "stable", version)
+            giver.client.tag(name, "stable", version)
             fs.invalidate_cache()
             for files, count in (("day=7/a.parquet", 1), ("**/*.parquet", 2), ("*/c.csv", 1)):
                 rows = db.sql(f"select n, day from 'p2p://{name}@stable/{files}'").fetchall()

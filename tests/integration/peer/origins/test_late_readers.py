@@ -52,7 +52,7 @@ def hold_readers(monkeypatch, of):
     held, free, got = threading.Event(), threading.Event(), claims.ClaimHolder.got
 
     def blocked(holder, size):
-        if holder._peer == of.fetcher.sources.peer:
+        if holder._peer == of.id:
             held.set()
             free.wait(LIMIT_S)
         got(holder, size)

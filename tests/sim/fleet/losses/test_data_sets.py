@@ -15,9 +15,9 @@ from tests.sim.fleet.losses.world import BROKEN
 from tracker_raft.errors import Conflict, OutcomeUnknown
 from tracker_raft.fleet.machine import jobs, pushes
 from tracker_raft.protocol.retention import Tag
-from tracker_raft.versions import NEWEST
+from tracker_raft.versions import NEWEST, SERVED
 
-each_version = pytest.mark.parametrize("world", [8, NEWEST], indirect=True)
+each_version = pytest.mark.parametrize("world", [SERVED, NEWEST], indirect=True)
 pytestmark = pytest.mark.full
 
 
@@ -308,14 +308,6 @@ def test_a_repeat_moves_all_its_tags_in_one_entry_and_makes_no_version(world):
     done(world, "p3/a=3", tags="side")
     assert done(world, "p1/a=1", tags="one latest two").version == 1
     assert Tag.op not in world.jobs[-1].client.calls
-
-
-@pytest.mark.parametrize("world", [8], indirect=True)
-def test_a_repeat_on_older_trackers_makes_no_version_and_moves_only_the_other_tags(world):
-    done(world, "p3/a=3", tags="side")
-    repeat = world.start(files("p1/a=1"), "d", base="d@latest", tag=["latest", "run"])
-    assert repeat.pushed.version == world.operator.lookup("d@run").version == 1
-    assert repeat.client.calls.count(Tag.op) == 1
 
 
 @pytest.mark.parametrize("is_later", [False, True])

@@ -18,7 +18,6 @@ from tracker_raft.fleet.client.agent_client import AgentClient
 from tracker_raft.machine.names import backed_up
 from tracker_raft.protocol.backups import BeginBackup, NoteBackup
 from tracker_raft.protocol.deletion_rules import RULES, Pressure, Reason, Rule
-from tracker_raft.protocol.retention import SetRetention
 from tracker_raft.versions import NEWEST
 
 
@@ -186,21 +185,6 @@ def test_a_push_repairs_the_files_that_it_supplies_on_each_holder(fleet, name, m
 
 def test_a_push_names_the_holders_that_older_trackers_cannot_ask_to_check(fleet):
     assert [one.peer for one in push(fleet(None, version=8), model(0)).unchecked] == ["h0"]
-
-
-@pytest.mark.full
-def test_an_old_retention_waits_for_the_next_version_or_setting(fleet):
-    world = fleet(None, version=7, placed=True)
-    for number in range(4):
-        push(world, model(number))
-    world.operator.set_retention(versions_kept=1, unseeded_after_s=8)
-    world.trackers.upgrade()
-    world.operator.call(SetRetention(1))  # as an older client repeats it
-    world.operator.tag("m", "stable", 4)
-    world.run(20)
-    assert listed(world) == [1, 2, 3, 4]
-    world.operator.set_retention(versions_kept=1)
-    assert listed(world) == [4]
 
 
 @pytest.mark.parametrize("version", [8, NEWEST])

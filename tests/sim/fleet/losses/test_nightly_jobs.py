@@ -12,11 +12,10 @@ from tests.sim.fleet.losses.due import Blocked
 from tests.sim.fleet.losses.nightly_jobs import UNDOES, NightlyWorld, run_nights
 from tracker_raft.errors import BadRequest, Conflict, Unsupported
 from tracker_raft.fleet.machine.rollouts import releases
-from tracker_raft.versions import NEWEST
+from tracker_raft.versions import NEWEST, SERVED
 
 pytestmark = pytest.mark.full
-each_version = pytest.mark.parametrize("world", [8, 9, NEWEST], indirect=True)
-with_jobs = pytest.mark.parametrize("world", [9, NEWEST], indirect=True)
+each_version = pytest.mark.parametrize("world", [SERVED, NEWEST], indirect=True)
 
 
 @pytest.mark.parametrize(("seed", "nights"), [(3, 14), (5, 14), *extended((2, 60))])
@@ -116,7 +115,7 @@ def test_a_push_is_finished_once_its_rollout_completes(world, later, monkeypatch
     done(world, "b", None)
 
 
-@with_jobs
+@each_version
 @pytest.mark.parametrize("keep", [None, 1])
 def test_the_late_retry_of_a_push_drops_no_work_of_later_jobs(world, keep):
     release_late(world)
@@ -134,7 +133,7 @@ def test_a_push_that_was_rolled_back_stays_unfinished(world):
     done(world, "b", None, anew=True)
 
 
-@with_jobs
+@each_version
 @pytest.mark.parametrize("other", ["c", "a=corrected"])
 def test_a_repeat_ignores_its_own_undo_but_no_correction(world, other):
     place(world)
@@ -985,7 +984,7 @@ def test_replace_needs_a_base():
 # -- copies ---------------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize(("version", "local"), [(8, ""), (9, ""), (NEWEST, ""), (NEWEST, "h0")])
+@pytest.mark.parametrize(("version", "local"), [(SERVED, ""), (NEWEST, ""), (NEWEST, "h0")])
 def test_a_job_keeps_the_copies_of_its_base(tmp_path, monkeypatch, version, local):
     monkeypatch.setattr(run, "_local_agent", lambda *_: {"peer": local})
     with NightlyWorld(tmp_path, version, hosts=3) as world:
@@ -1016,7 +1015,7 @@ def test_too_few_hosts_for_the_copies_of_the_base_only_warn(tmp_path, fault):
         assert len(done(world, "c").holders) == 3
 
 
-@with_jobs
+@each_version
 @pytest.mark.parametrize("keep", [1, 2])
 def test_an_undo_keeps_the_files_of_other_jobs_under_a_small_retention(world, keep):
     place(world, "d@old")

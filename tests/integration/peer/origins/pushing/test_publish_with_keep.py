@@ -13,9 +13,9 @@ from waiting import wait_until
 from peer.origins import api as publishing
 from peer.origins import cli as origins
 from peer.origins.pushing import urls
-from tracker_raft.errors import LocalError, TooFewHosts, UnknownOperation, Unsupported
+from tracker_raft.errors import LocalError
 from tracker_raft.protocol.retention import RetentionOf
-from tracker_raft.versions import NEWEST
+from tracker_raft.versions import NEWEST, SERVED
 
 pytestmark = pytest.mark.full
 
@@ -38,7 +38,7 @@ def retention(world):
     return world.client.call(RetentionOf(NAME, ())).body["versions_kept"]
 
 
-@pytest.mark.parametrize("version", [8, 9, NEWEST])
+@pytest.mark.parametrize("version", [SERVED, NEWEST])
 @pytest.mark.parametrize("way", ["without copies", "pushed", "relayed"])
 def test_keep_applies_to_first_later_and_unchanged_versions(world, monkeypatch, way, version):
     world.client = MachineClient(version=version)
@@ -57,15 +57,6 @@ def test_keep_applies_to_first_later_and_unchanged_versions(world, monkeypatch, 
     assert versions_after(world, b"3", keep=1) == [3]
     assert versions_after(world, b"4", keep=0) == [3, 4]
     assert retention(world) == 16
-
-
-@pytest.mark.parametrize("refusal", [UnknownOperation, TooFewHosts])
-def test_trackers_without_keep_are_noticed_before_the_origin_is_read(world, refusal):
-    world.client.refused["check_push"] = refusal("old")
-    world.client.refused[RetentionOf.op] = UnknownOperation("old")
-    with pytest.raises(Unsupported, match="--keep needs"):
-        versions_after(world, b"1", keep=1)
-    assert not world.server.requests
 
 
 def test_the_command_takes_keep(world, monkeypatch):

@@ -120,9 +120,6 @@ def test_an_added_tracker_joins_leaves_and_joins_with_its_old_volume(api, server
     assert look(api, host, ["n1"]) == look(api, host, ["n1"]) == []
     with pytest.raises(Unavailable, match="is a new tracker, and waits"):
         admitted()
-    api.change(api.secret(TRACKERS_SECRET), {decisions.MEMBERS: None})
-    with pytest.raises(Unavailable, match="Go back to three"):
-        admitted()
     for shrink in (lambda: scaling.leave(api, own, data_dir), shrink_by_the_keeper):
         server.replicas = 4
         assert look(api, host, ["n1"]) == []
