@@ -1,16 +1,12 @@
-"""A service that embeds its tracker, and takes uploads: python service.py ID CONFIG.json
+"""A service that embeds its tracker, and takes uploads: python service.py [HOST]
 
-All instances get the same file, and the secret from 'p2p-cluster new-secret' in the variable
-SERVICE_SECRET. Start them in any order. The file has each instance's addresses for the tracker's
-clients, for the other trackers and for HTTP:
+The variables of 'p2p-cluster node' configure each instance's tracker, and P2P_PORT_WEB has its port
+for HTTP. It keeps the uploads in the directory 'files'. Start the instances in any order.
 
-    {"listen": {"a": "127.0.0.1:7000", ...}, "members": {"a": ...}, "web": {"a": ...}}
-
-PUT /NAME uploads a file, and GET /NAME downloads it. GET / says whether the instance is ready.
-docs/embedding.md explains the code.
+PUT /NAME uploads a file, and GET /NAME downloads it. GET / says whether the instance has a copy of
+every upload. docs/embedding.md explains the code.
 """
 
-import json
 import logging
 import os
 import signal
@@ -18,7 +14,7 @@ import sys
 import tempfile
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing
+from contextlib import closing, suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
@@ -36,23 +32,12 @@ from tracker_raft import (
 
 
 class Instance:
-    def __init__(
-        self, me: str, listen: str, members: dict[str, str], secret: str, found: bool = True
-    ) -> None:
-        self.files = Path(me, "files").absolute()
+    def __init__(self, node: TrackerNode, files: Path) -> None:
+        self.files = files.absolute()
         self.kept: dict[bytes, Fetched] = {}
         self.locks: dict[bytes, threading.Lock] = {}
         self.closing = threading.Event()
-        data_dir = Path(me, "tracker")
-        self.node = TrackerNode(
-            me,
-            data_dir=data_dir,
-            listen=listen,
-            members=members,
-            secret=secret,
-            found=found,
-            http="off",
-        ).start()
+        self.node = node.start()
         self.client = self.node.client
         self.peer = Peer(self.node)
         self.keeper = threading.Thread(target=self.keep_all, daemon=True)
@@ -69,8 +54,16 @@ class Instance:
         self.client.tag(shared.record, "confirmed")
 
     def download(self, name: str) -> bytes:
-        with self.peer.open(f"uploads/{name}@confirmed") as file:
+        with self.peer.open(f"uploads/{name}@confirmed", stall_timeout_s=5) as file:
             return file.read()
+
+    def has_all(self) -> bool:
+        """Whether this instance has a copy of each confirmed upload."""
+        for file in self.client.files("uploads/"):
+            with suppress(NotFound):
+                if self.client.lookup(f"{file.name}@confirmed").content not in self.kept:
+                    return False
+        return True
 
     def keep(self, file: FileRecord) -> None:
         """Fetch a version, unless this instance serves it already."""
@@ -125,8 +118,8 @@ class Handler(BaseHTTPRequestHandler):
                 self.instance.upload(name, data)
             elif name:
                 body = self.instance.download(name)
-            else:
-                self.instance.node.wait_ready(1)
+            elif not self.instance.has_all():
+                raise Unavailable("some copies are missing")
         except Unavailable as error:  # no download gets this upload, and a repeat may work
             status, body = 503, str(error).encode()
         except Refused as error:  # no download gets this upload
@@ -143,13 +136,10 @@ class Handler(BaseHTTPRequestHandler):
     do_GET = do_PUT = answer
 
 
-def main(me: str, config_file: str) -> None:
-    config = json.loads(Path(config_file).read_text())
-    address, port = config["web"][me].rsplit(":", 1)
-    secret, found = os.environ["SERVICE_SECRET"], config.get("found", True)
+def main(host: str = "127.0.0.1") -> None:
     with (
-        closing(Instance(me, config["listen"][me], config["members"], secret, found)) as instance,
-        ThreadingHTTPServer((address, int(port)), Handler) as web,
+        closing(Instance(TrackerNode.from_environment(), Path("files"))) as instance,
+        ThreadingHTTPServer((host, int(os.environ["P2P_PORT_WEB"])), Handler) as web,
     ):
         Handler.instance = instance
         for number in (signal.SIGINT, signal.SIGTERM):

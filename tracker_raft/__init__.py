@@ -75,6 +75,7 @@ This package never imports ``peer``.
 """
 
 import logging
+import os
 from typing import TYPE_CHECKING
 
 from tracker_raft.support import exports
@@ -251,3 +252,8 @@ __version__ = SOFTWARE
 
 # A program that uses the package decides what becomes of its log.
 logging.getLogger(__name__).addHandler(logging.NullHandler())
+
+if "P2P_TEST_INSTANCE" in os.environ:  # only the fixture tracker_service sets it
+    from tracker_raft.testing.service import inside
+
+    inside.enter(os.environ["P2P_TEST_INSTANCE"])

@@ -30,7 +30,7 @@ def test_every_fault_is_listed_by_its_name_and_with_its_context_manager() -> Non
         r"^\| name \| context manager .*\n.*\n((?:\|.*\n)+)", TEXT + AGENTS, re.MULTILINE
     )
     rows = [re.findall(r"`(.+?)`", row)[:2] for row in "".join(tables).splitlines()]
-    faults = by_name()
+    faults = by_name() | testing.SERVICE_NEMESES
     assert sorted(name for name, _ in rows) == sorted(faults)
     for name, manager in rows:
         assert getattr(testing, manager) is getattr(faults[name], "func", faults[name]), name

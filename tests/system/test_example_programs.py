@@ -99,4 +99,4 @@ def test_the_service_of_the_guide_passes_its_chaos_test(own_machine, monkeypatch
         (own_machine / name).write_text("\n".join(blocks), encoding="utf-8")
     (own_machine / "mine.toml").write_text("no_such_setting = 1", encoding="utf-8")
     monkeypatch.setenv("P2P_CONFIG", str(own_machine / "mine.toml"))
-    assert "2 passed" in run_pytest("test_service.py", cwd=own_machine)
+    assert "1 passed" in run_pytest("test_service.py", "--chaos-seed=1", cwd=own_machine)

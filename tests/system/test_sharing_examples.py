@@ -1,6 +1,5 @@
 """examples/service.py and examples/sharing.py, run as their users run them."""
 
-import json
 import os
 import re
 import socket
@@ -49,6 +48,25 @@ def addresses():
     return {node: f"127.0.0.1:{free_port()}" for node in ("n1", "n2", "n3")}
 
 
+def services(stack, tmp_path):
+    """Start three instances as the guide does, and return them with their addresses."""
+    config = {use: addresses() for use in ("listen", "members", "web")}
+    (secret := tmp_path / "cluster.secret").write_text(new_secret())
+    same = {
+        "P2P_NODE_MEMBERS": " ".join(map("=".join, config["members"].items())),
+        "P2P_NODE_SECRET_FILE": str(secret),
+        "P2P_NODE_DATA_DIR": "tracker",
+    }
+    programs = []
+    for node, web in config["web"].items():
+        own = {"P2P_NODE_LISTEN": config["listen"][node], "P2P_PORT_WEB": web.partition(":")[2]}
+        programs.append(
+            Program(stack, tmp_path / node, "service.py", P2P_NODE_ID=node, **same, **own)
+        )
+    wait_until(lambda: all(map(is_ready, config["web"].values())), "all are ready")
+    return programs, config
+
+
 def is_ready(address):
     with suppress(ConnectionError), closing(HTTPConnection(address)) as connection:
         connection.request("GET", "/")
@@ -59,15 +77,8 @@ def is_ready(address):
 @pytest.mark.seconds(30)
 def test_two_people_share_through_three_services_of_which_one_dies(tmp_path):
     with ExitStack() as stack:
-        config = {use: addresses() for use in ("listen", "members", "web")}
-        (file := tmp_path / "config.json").write_text(json.dumps(config))
-        secret = new_secret()
-        first, *others = (
-            Program(stack, tmp_path / node, "service.py", node, file, SERVICE_SECRET=secret)
-            for node in ("n1", "n2", "n3")
-        )
-        wait_until(lambda: all(map(is_ready, config["web"].values())), "all are ready")
-        identity = others[0].home / "n2/tracker/identity"
+        (first, *others), config = services(stack, tmp_path)
+        identity = others[0].home / "tracker/identity"
         operator = TrackerClient(
             [*config["listen"].values()], identity=identity, deadline_s=LIMIT_S
         )
@@ -98,7 +109,7 @@ def test_two_people_share_through_three_services_of_which_one_dies(tmp_path):
             assert person.process.wait(LIMIT_S) == 0
         others[0].process.terminate()
         assert others[0].process.wait(LIMIT_S) == 0
-        (others[1].home / "n3").rename(tmp_path / "moved")
+        (others[1].home / "tracker").rename(tmp_path / "moved")
         assert others[1].process.wait(LIMIT_S) == 1
         others[1].says("error: node n3 stopped")
 
@@ -114,12 +125,7 @@ def ask(address, method, path, body=None):
 @pytest.mark.seconds(15)
 def test_the_service_serves_neither_a_cut_upload_nor_a_damaged_file(tmp_path):
     with ExitStack() as stack:
-        config = {use: addresses() for use in ("listen", "members", "web")}
-        (file := tmp_path / "config.json").write_text(json.dumps(config))
-        secret = new_secret()
-        for node in config["web"]:
-            Program(stack, tmp_path / node, "service.py", node, file, SERVICE_SECRET=secret)
-        wait_until(lambda: all(map(is_ready, config["web"].values())), "all are ready")
+        _, config = services(stack, tmp_path)
         web = config["web"]["n1"]
         assert ask(web, "PUT", "/report", b"precious")[0] == 200
 
@@ -131,6 +137,6 @@ def test_the_service_serves_neither_a_cut_upload_nor_a_damaged_file(tmp_path):
                 assert cut.recv(12).endswith(b" 400")
         assert ask(web, "GET", "/report") == (200, b"precious")
 
-        (copy,) = (tmp_path / "n1/n1/files").iterdir()
+        (copy,) = (tmp_path / "n1/files").iterdir()
         copy.write_bytes(b"Xrecious")
         assert ask(web, "GET", "/report") == (200, b"precious")

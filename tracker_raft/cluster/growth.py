@@ -48,7 +48,7 @@ def add(group: NodeGroup, node: str | None, timeout_s: float, report: Progress) 
             group.start(place)
     report(f"{place.node} was started at {place.endpoint}")
     try:
-        _wait_answers(group, place, until)
+        wait_answers(group, place, until)
         with group.client(endpoints) as client:
             left_s = max(1.0, until - time.monotonic())
             client.add_node(place.endpoint, deadline_s=left_s, progress=report)
@@ -87,7 +87,8 @@ def _is_used(directory: Path) -> bool:
         return True
 
 
-def _wait_answers(group: NodeGroup, place: NodePlace, until: float) -> None:
+def wait_answers(group: NodeGroup, place: NodePlace, until: float) -> None:
+    """Wait until a node that is no member yet answers. Raises :class:`LocalError`."""
     while True:
         if group.processes.find(place.node) is None:
             said = " | ".join(log_tail(group.processes.log_path(place.node), 5))

@@ -15,7 +15,7 @@ import os
 import signal
 import weakref
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext, suppress
 from pathlib import Path
 from types import TracebackType
 from typing import Any, Self
@@ -70,7 +70,8 @@ def _directory(data_dir: Path | str) -> Path:
     return Path(data_dir).expanduser().absolute()
 
 
-def _not_running(node: str) -> LocalError:
+def not_running(node: str) -> LocalError:
+    """Return the error for a fault whose target is down."""
     return LocalError(f"{node} is not running; nothing was done. restart({node!r}) starts it")
 
 
@@ -417,7 +418,7 @@ class Cluster:
         Calling it again with the id continues.
         """
         deadline_s = in_seconds(deadline_s)
-        added = growth.add(self._group, node, deadline_s, progress)
+        added = self._add(node, deadline_s, progress)
         self._members_changed()
         return added
 
@@ -435,7 +436,7 @@ class Cluster:
         deadline_s = in_seconds(deadline_s)
         if node in targets.ROLES:
             node = self.pick(node, own=True)
-        growth.remove(self._group, node, deadline_s, progress)
+        self._remove(node, deadline_s, progress)
         self._members_changed()
         return node
 
@@ -451,9 +452,9 @@ class Cluster:
         deadline_s = in_seconds(deadline_s)
         until = time.monotonic() + deadline_s
         node = self.pick(node, own=node in targets.ROLES)
-        added = growth.add(self._group, new, deadline_s, progress)
+        added = self._add(new, deadline_s, progress)
         try:
-            growth.remove(self._group, node, max(1.0, until - time.monotonic()), progress)
+            self._remove(node, max(1.0, until - time.monotonic()), progress)
         except P2PError as error:
             text = f"{added} was added and votes; {node} may not be removed"
             raise type(error)(f"{text}: {error.message}. 'remove-node {node}' continues") from error
@@ -501,7 +502,7 @@ class Cluster:
         """
         node = self.pick(node, own=True)
         if not self._processes.pause(node):
-            raise _not_running(node)
+            raise not_running(node)
         return node
 
     def resume(self, node: str) -> str:
@@ -526,7 +527,7 @@ class Cluster:
             node = targets.to_resume(node, self.reports())
         node = self.pick(node, own=True)
         if not self._processes.signal(node, signal.SIGCONT):
-            raise _not_running(node)
+            raise not_running(node)
         return node
 
     def terminate(self, node: str, grace_s: Duration = STOP_GRACE_S) -> str:
@@ -674,6 +675,17 @@ class Cluster:
             yield
 
     # -- inside -----------------------------------------------------------------------------------
+
+    def _add(self, node: str | None, deadline_s: float, progress: growth.Progress) -> str:
+        return growth.add(self._group, node, deadline_s, progress)
+
+    def _remove(self, node: str, deadline_s: float, progress: growth.Progress) -> None:
+        growth.remove(self._group, node, deadline_s, progress)
+
+    def _may_end(self, nodes: Sequence[str]) -> AbstractContextManager[None]:
+        """Declare that a fault may make ``nodes`` end during a block. Only a subclass checks
+        that."""
+        return nullcontext()
 
     def _members_changed(self) -> None:
         """React to an added or removed node. This hook does nothing here, but a subclass may pass

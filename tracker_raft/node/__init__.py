@@ -2,6 +2,7 @@
 
 * :mod:`.tracker` puts the parts of a tracker together, on an event loop.
 * :mod:`.tracker_node` has :class:`~tracker_raft.TrackerNode`, which gives it a thread.
+* :mod:`.environment` reads its settings from the variables of the command.
 * :mod:`.options` turns the settings into a configuration, and refuses unsafe ones.
 * :mod:`.listening` decides where to listen when a name hides a loopback address.
 * :mod:`.first_identity` makes or fetches the tracker's certificate before its first start.

@@ -19,7 +19,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, NoReturn, Self
+from typing import TYPE_CHECKING, Any, Final, NoReturn, Self
 
 from tracker_raft.client.base import selecting
 from tracker_raft.client.tracker_client import TrackerClient
@@ -30,6 +30,7 @@ from tracker_raft.identity.join_token import JoinToken
 from tracker_raft.identity.principal import AccessRole
 from tracker_raft.identity.signer_trust import SignerTrust
 from tracker_raft.node import first_identity, joining, loop
+from tracker_raft.node.environment import arguments_in
 from tracker_raft.node.options import NodeOptions, Start, as_arguments
 from tracker_raft.node.tracker import Tracker, within_descriptors
 from tracker_raft.raft.startup.data_directory import owned
@@ -59,8 +60,9 @@ class TrackerNode:
 
     Use it in ``with`` or ``async with``, or call :meth:`start` and :meth:`close`. It has the
     settings of ``p2p-cluster node``, and both kinds of tracker can be members of one cluster. It
-    reads no environment variable, and does not become the default cluster of this machine. Pass it
-    as ``trackers`` to a :class:`TrackerClient` or a ``Peer``, which then act with its identity.
+    reads no environment variable, unless :meth:`from_environment` makes it, and does not become the
+    default cluster of this machine. Pass it as ``trackers`` to a :class:`TrackerClient` or a
+    ``Peer``, which then act with its identity.
 
     The tracker logs through :mod:`logging`. It leaves the program's signals, garbage collector,
     resource limits and event loop alone, and never exits the process. A forked child keeps neither
@@ -184,6 +186,29 @@ class TrackerNode:
         self._is_closed = self._is_raised = False
         self._stopping, self._bound, self._ended = Cancel(), Cancel(), Cancel()
         self._error: P2PError | None = None
+
+    @classmethod
+    def from_environment(cls, **arguments: Any) -> Self:
+        """Make a tracker from the variables that ``p2p-cluster node`` reads, and do not start it.
+
+        The main ones are ``P2P_NODE_ID``, ``P2P_NODE_DATA_DIR``, ``P2P_NODE_LISTEN``,
+        ``P2P_NODE_MEMBERS``, ``P2P_NODE_SECRET`` and ``P2P_NODE_FOUND``. The pytest fixture
+        ``tracker_service`` sets them for each instance. Those for the log have no effect here.
+
+        Args:
+            **arguments: Arguments of :class:`TrackerNode`, which override their variables.
+
+        Returns:
+            The tracker. Use it in ``with`` or ``async with``, or call :meth:`start`.
+
+        Raises:
+            BadArgument: ``P2P_NODE_DATA_DIR`` is not set, or a variable has a wrong form.
+
+        Example:
+            >>> with TrackerNode.from_environment() as node:
+            ...     node.wait_ready()
+        """
+        return cls(**arguments_in(os.environ, arguments))
 
     # -- start and stop ---------------------------------------------------------------------------
 

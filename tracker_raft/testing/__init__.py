@@ -10,7 +10,8 @@
             shop.order("tea")
         assert shop.orders() == ["tea"]
 
-The fixture ``tracker_cluster`` comes with the package. ``docs/chaos-tests.md`` shows how to use it.
+The fixture ``tracker_cluster`` comes with the package, and so does ``tracker_service``, which runs
+your own command as the cluster. ``docs/chaos-tests.md`` shows how to use them.
 
 Terms
 -----
@@ -26,6 +27,7 @@ Modules, in reading order
 1. :mod:`.nemeses` has the faults, such as ``kill``, ``isolate`` and ``slow_disk``. They act on the
    :class:`.cluster.ChaosCluster` of :mod:`.cluster`. :mod:`.fault_names` is the type of all their
    names. :mod:`.users` gives a test peers and clients with other identities.
+   :mod:`.service` makes such a cluster of the instances of a user's command.
 2. :mod:`.plugin` has the fixtures and options. It is the only module that imports pytest.
    :mod:`.default_cluster` decides which cluster a test finds, and :mod:`.isolation` hides the
    user's own. :mod:`.emptying` empties a cluster for the next test. :mod:`.port_ranges` and
@@ -43,12 +45,13 @@ These modules carry out the faults:
 
 * :mod:`.network` cuts and delays links, as :mod:`.conditions` describes them. :mod:`.proxy` carries
   the connections, and :mod:`.sender_names` tells it which tracker opened one under TLS.
-  :mod:`.namespaces` drops real packets instead, which needs root.
+  :mod:`.proxy_socket` sends it requests. :mod:`.namespaces` drops real packets instead, which needs
+  root.
 * :mod:`.node` and :mod:`.tracker` start a tracker whose disk and clock obey :mod:`.switches`.
 * :mod:`.directories` makes temporary directories, and finds the leftovers of killed runs.
 
 :mod:`tracker_raft.fleet.testing` adds agents and their faults, which :mod:`.cluster` passes on.
-No tracker and no client imports either package.
+No tracker and no client imports either package, except in an instance that a test has started.
 """
 
 from typing import TYPE_CHECKING
@@ -91,6 +94,7 @@ if TYPE_CHECKING:
     from tracker_raft.testing.nemeses import lose_disk as lose_disk
     from tracker_raft.testing.nemeses import lose_file as lose_file
     from tracker_raft.testing.nemeses import mute as mute
+    from tracker_raft.testing.nemeses import partition as partition
     from tracker_raft.testing.nemeses import pause as pause
     from tracker_raft.testing.nemeses import replace_member as replace_member
     from tracker_raft.testing.nemeses import restart as restart
@@ -98,6 +102,10 @@ if TYPE_CHECKING:
     from tracker_raft.testing.nemeses import slow_disk as slow_disk
     from tracker_raft.testing.nemeses import slow_network as slow_network
     from tracker_raft.testing.recorded_client import placeholder as placeholder
+    from tracker_raft.testing.service.cluster import ServiceCluster as ServiceCluster
+    from tracker_raft.testing.service.nemeses import SERVICE_NEMESES as SERVICE_NEMESES
+    from tracker_raft.testing.service.nemeses import cut_and_lose_disk as cut_and_lose_disk
+    from tracker_raft.testing.service.nemeses import cut_pieces as cut_pieces
     from tracker_raft.testing.workload import Workload as Workload
 else:
     __getattr__, __dir__, __all__ = exports.attach(
@@ -113,9 +121,11 @@ else:
             "tracker_raft.testing.linearizability.history": "History",
             "tracker_raft.testing.linearizability.models": "KeyValue Model Queue Register",
             "tracker_raft.testing.nemeses": "NEMESES add_member bridge drift failing_disk "
-            "flip_bit full_disk hanging_disk isolate kill lose_disk lose_file mute pause "
-            "replace_member restart rolling_restart slow_disk slow_network",
+            "flip_bit full_disk hanging_disk isolate kill lose_disk lose_file mute partition "
+            "pause replace_member restart rolling_restart slow_disk slow_network",
             "tracker_raft.testing.recorded_client": "placeholder",
+            "tracker_raft.testing.service.cluster": "ServiceCluster",
+            "tracker_raft.testing.service.nemeses": "SERVICE_NEMESES cut_and_lose_disk cut_pieces",
             "tracker_raft.testing.workload": "Workload",
         },
     )

@@ -10,7 +10,7 @@ from contextlib import AbstractContextManager, ExitStack
 from functools import partial
 from itertools import count
 from types import TracebackType
-from typing import Any, Self, cast
+from typing import Any, Self
 
 from tracker_raft.cluster.local import Cluster
 from tracker_raft.errors import BadRequest
@@ -22,17 +22,27 @@ from tracker_raft.support.arguments import (
 from tracker_raft.support.awaiting import completed
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.unused import until_entered
-from tracker_raft.testing.cluster import ChaosCluster, require_chaos
+from tracker_raft.testing.cluster import require_chaos
 from tracker_raft.testing.fault_names import FaultName
 from tracker_raft.testing.linearizability.history import History
 from tracker_raft.testing.nemeses import ON_ANY_CLUSTER, by_name, checked, name_of, possible
 from tracker_raft.testing.schedule import HOLD_S, Step, schedule
+from tracker_raft.testing.service.cluster import ServiceCluster
+from tracker_raft.testing.service.nemeses import (
+    LOSSES,
+    SERVICE_NEMESES,
+    possible_on,
+    require_possible,
+    require_service,
+)
 from tracker_raft.testing.timeline import Timeline
 
 SEED_MAX = 1_000_000
 FAULTS_S = 300.0
 """The default time limit of :meth:`Chaos.wait_for`, beyond the time that the faults last."""
 POLL_S = 0.02
+
+Fault = Callable[..., AbstractContextManager[Any]]
 
 
 def new_seed() -> int:
@@ -72,6 +82,8 @@ class Chaos:
             for number in chaos.until(3):
                 shop.order(number)
 
+    With faults of your own, ``cluster`` can be any object, such as a database or a proxy.
+
     At the end of the block the current fault ends early and the cluster is whole. What a fault
     could not do or heal is raised there. An exception that leaves the block gets a note with the
     seed and a timeline. The same seed gives the same faults in the same order for the same
@@ -89,7 +101,7 @@ class Chaos:
 
     def __init__(
         self,
-        cluster: Cluster,
+        cluster: Any,
         *,
         seed: int | None = None,
         nemeses: Sequence[FaultName | str | Callable[..., AbstractContextManager[Any]]] = (),
@@ -99,24 +111,24 @@ class Chaos:
     ) -> None:
         """Prepare the faults, which begin when the block is entered.
 
-        ``nemeses`` are names from ``NEMESES`` and ``AGENT_NEMESES``, or functions such as ``kill``
-        that take the cluster and give a context manager; the default is all that the cluster
-        supports. Each fault lasts ``duration_s``, or by default 0.5 to 2 seconds. The faults are
-        also recorded in ``history``, and ``progress`` is called with each.
+        ``nemeses`` are names from ``NEMESES``, ``AGENT_NEMESES`` and ``SERVICE_NEMESES``, or
+        functions such as ``kill`` that take ``cluster`` and give a context manager; the default is
+        all that the cluster supports. Each fault lasts ``duration_s``, or by default 0.5 to 2
+        seconds. The faults are also recorded in ``history``, and ``progress`` is called with each.
         """
         self.seed = new_seed() if seed is None else seed
         self.done: list[Step] = []
-        self.timeline = Timeline()
+        self.timeline = cluster.timeline if isinstance(cluster, ServiceCluster) else Timeline()
         self._held_s = HOLD_S if duration_s is None else (in_seconds(duration_s),) * 2
         if not 0 < self._held_s[0] < threading.TIMEOUT_MAX:
             raise BadRequest(f"duration_s is {duration_s!r}, expected a finite time above 0")
-        self._faults = by_name()
-        self._nemeses = tuple(map(self._named, nemeses)) or possible(cluster)
+        self._built_in: dict[str, Fault] = {**by_name(), **SERVICE_NEMESES}
+        self._faults: dict[str, Fault] = {**self._built_in}
+        self._nemeses = tuple(map(self._named, nemeses)) or _all_for(cluster)
         self._recording = ExitStack()
-        for name in self._nemeses:
-            if name in by_name() and name not in ON_ANY_CLUSTER:
-                require_chaos(cluster, f"the fault {name!r}")
-        self._cluster = cast(ChaosCluster, cluster)  # as far as its faults need one
+        for name in self._built_in.keys() & self._nemeses:
+            _require_reach(cluster, name)
+        self._cluster = cluster
         self._history = history
         self._progress = progress
         self._changed = threading.Condition()
@@ -126,10 +138,10 @@ class Chaos:
         self._thread = threading.Thread(target=self._run, name="chaos")
         self._reminder = until_entered("Chaos")
 
-    def _named(self, fault: str | Callable[..., AbstractContextManager[Any]]) -> str:
+    def _named(self, fault: str | Fault) -> str:
         if isinstance(fault, str):
-            return checked((fault,))[0]
-        name = name_of(fault)
+            return checked((fault,), self._built_in)[0]
+        name = name_of(fault, self._built_in)
         while self._faults.setdefault(name, fault) is not fault:  # all lambdas have one name
             name += "'"
         return name
@@ -189,7 +201,9 @@ class Chaos:
 
     def __enter__(self) -> Self:
         self._reminder.cancel()
-        self._recording.enter_context(self.timeline.recording(self._cluster))
+        self.timeline.begin(self.seed)
+        if isinstance(self._cluster, Cluster):
+            self._recording.enter_context(self.timeline.recording(self._cluster))
         self._thread.start()
         return self
 
@@ -206,6 +220,7 @@ class Chaos:
         with self._recording:
             self._stop.set()
             self._thread.join()
+        self.timeline.has_ended = True
         said += f"\n{self.timeline}"
         if error is not None:
             error.add_note(said)
@@ -229,9 +244,20 @@ class Chaos:
     ) -> None:
         await completed(partial(self.__exit__, kind, error, trace))
 
+    def _made(self, name: str) -> AbstractContextManager[Any]:
+        fault: Any = self._faults[name](self._cluster)
+        if not isinstance(fault, AbstractContextManager):
+            raise BadRequest(
+                f"the fault {name} has returned a {type(fault).__name__}, expected a context "
+                f"manager. Put @contextmanager above it, and a 'yield' between breaking and healing"
+            )
+        return fault
+
     def _run(self) -> None:
         try:
             for step in schedule(self.seed, self._nemeses, self._held_s):
+                if isinstance(self._cluster, ServiceCluster) and step.nemesis in LOSSES:
+                    self._cluster._wait_after_loss(self._stop)
                 if self._stop.wait(step.pause_s):
                     return
                 self._current = step
@@ -239,7 +265,7 @@ class Chaos:
                 with ExitStack() as stack:
                     if self._history is not None:
                         stack.enter_context(self._history.fault(step.nemesis))
-                    hit = stack.enter_context(self._faults[step.nemesis](self._cluster))
+                    hit = stack.enter_context(self._made(step.nemesis))
                     where = f" on {', '.join(map(str, hit))}" if isinstance(hit, tuple) else ""
                     self.timeline.note(f"{step.nemesis} begins{where}")
                     self._stop.wait(step.hold_s)
@@ -252,6 +278,34 @@ class Chaos:
             with self._changed:
                 self._error = error
                 self._changed.notify_all()
+
+
+def _all_for(cluster: object) -> tuple[str, ...]:
+    """Return the names of all faults that ``cluster`` supports."""
+    if isinstance(cluster, ServiceCluster):
+        return possible_on(cluster)
+    if isinstance(cluster, Cluster):
+        return possible(cluster)
+    raise BadRequest(
+        f"no fault is known for a {type(cluster).__name__}; pass your own as nemeses=, each a "
+        f"function that takes this object and gives a context manager"
+    )
+
+
+def _require_reach(cluster: object, name: str) -> None:
+    """Raise :class:`BadRequest` if the built-in fault ``name`` cannot act on ``cluster``."""
+    fault = f"the fault {name!r}"
+    if name in SERVICE_NEMESES:
+        require_service(cluster, fault)
+    elif not isinstance(cluster, Cluster):
+        raise BadRequest(
+            f"{fault} acts on a cluster or a service, and found a {type(cluster).__name__}; pass "
+            f"one of the plugin's fixtures, or only faults of your own"
+        )
+    elif name not in ON_ANY_CLUSTER:
+        require_chaos(cluster, fault)
+    if isinstance(cluster, ServiceCluster):
+        require_possible(cluster, name)
 
 
 async def _until_true(condition: Callable[[], bool], limit_s: float) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import AbstractContextManager, ExitStack, suppress
+from contextlib import AbstractContextManager, ExitStack, closing, suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, ClassVar, Self
@@ -151,10 +151,8 @@ class ChaosCluster(Cluster):
                 between.close()
             directory.remove()
             raise
-        cluster.network, cluster._directory = between, directory
+        cluster._equip(directory, between, agents)
         cluster._first_setup = cluster._setup()
-        cluster._users = Users(cluster, directory.path / "users")
-        cluster.agents = Agents(cluster, directory.path / "hosts", agents)
         if agents:
             try:
                 cluster.agents.wait_whole()
@@ -162,6 +160,11 @@ class ChaosCluster(Cluster):
                 cluster.down()
                 raise
         return cluster
+
+    def _equip(self, directory: RunDirectory, network: Network, agents: int) -> None:
+        self.network, self._directory = network, directory
+        self._users = Users(self, directory.path / "users")
+        self.agents = Agents(self, directory.path / "hosts", agents)
 
     # -- being found ------------------------------------------------------------------------------
 
@@ -342,8 +345,8 @@ class ChaosCluster(Cluster):
             self._users.close()
         finally:
             self.agents.close()
-            ran = super().down(grace_s)
-            self.network.close()
+            with closing(self.network):
+                ran = super().down(grace_s)
         until = time.monotonic() + GONE_S
         while left := self._left():
             if time.monotonic() >= until:

@@ -18,6 +18,7 @@ from pathlib import Path
 from tracker_raft.cluster.local import Cluster
 from tracker_raft.errors import P2PError
 from tracker_raft.support.system import locks
+from tracker_raft.testing.service.family import end_instances
 
 PREFIX = "p2p-chaos-"
 LOCK_NAME = "in-use"
@@ -80,6 +81,7 @@ def _remove_if_left(path: Path) -> bool:
         if not locks.try_lock(lock):
             return False  # in use
         with suppress(P2PError):  # killed before there was a cluster
+            end_instances(path)
             Cluster.attach(path / DATA_NAME).down(grace_s=0)
         shutil.rmtree(path, ignore_errors=True)
     except OSError:

@@ -3,7 +3,7 @@ fault, so Tab stays quick."""
 
 from typing import Final, Literal, TypeAlias, get_args
 
-FaultName: TypeAlias = Literal[
+OfTrackersAndAgents: TypeAlias = Literal[
     "kill-leader",
     "kill-follower",
     "kill-majority",
@@ -36,6 +36,9 @@ FaultName: TypeAlias = Literal[
     "slow-agent",
     "crash-loop-agent",
 ]
-"""The name of a fault in ``NEMESES`` or ``AGENT_NEMESES``. At run time it is a plain string."""
+FaultName: TypeAlias = Literal[OfTrackersAndAgents, "cut-pieces", "cut-and-lose-disk"]
+"""The name of a fault in ``NEMESES``, ``AGENT_NEMESES`` or ``SERVICE_NEMESES``. At run time it is a
+plain string."""
 
-FAULT_NAMES: Final[tuple[FaultName, ...]] = get_args(FaultName)
+FAULT_NAMES: Final[tuple[FaultName, ...]] = get_args(OfTrackersAndAgents)
+"""The faults of ``p2p-cluster chaos``, which runs no service."""

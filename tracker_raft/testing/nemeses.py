@@ -14,20 +14,22 @@ No fault hits a member that the test has started itself. If such a guest leads, 
 includes the leader first moves the leadership to one of the cluster's own trackers.
 
 Those of processes, files and members take any :class:`~tracker_raft.Cluster`; those of network,
-disk and clock take a :class:`~tracker_raft.testing.ChaosCluster`.
+disk and clock take a :class:`~tracker_raft.testing.ChaosCluster`. On a
+:class:`~tracker_raft.testing.ServiceCluster` each hits whole instances, and ``drift`` raises.
 """
 
 from __future__ import annotations
 
 import shutil
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from functools import partial
+from itertools import combinations
 from pathlib import Path
 
 from tracker_raft.cluster.local import Cluster
-from tracker_raft.errors import LocalError
+from tracker_raft.errors import BadRequest, LocalError
 from tracker_raft.raft.log import head
 from tracker_raft.raft.log.directory import Directory
 from tracker_raft.raft.log.segments import Segment
@@ -38,6 +40,7 @@ from tracker_raft.support.unused import must_enter
 from tracker_raft.testing.cluster import ChaosCluster, agent_faults, require_chaos
 from tracker_raft.testing.conditions import CUT, Conditions
 from tracker_raft.testing.network import CLIENTS, between
+from tracker_raft.testing.service.cluster import ServiceCluster
 
 READY_S = 60.0
 """The time limit for a cluster to recover after a fault. It is generous because machines that run
@@ -69,7 +72,7 @@ def choose(cluster: Cluster, who: str) -> Nodes:
 
 
 @contextmanager
-def _healing(
+def healing(
     cluster: Cluster, restarted: Nodes = (), mend: Callable[[], object] = lambda: None
 ) -> Iterator[None]:
     """Heal the cluster after the block: call ``mend``, restart the nodes in ``restarted``, and wait
@@ -111,7 +114,7 @@ def kill(cluster: Cluster, who: str = "leader") -> Iterator[Nodes]:
         ...     record = client.lookup("models/a")
     """
     nodes = choose(cluster, who)
-    with _healing(cluster, nodes):
+    with healing(cluster, nodes):
         with ThreadPoolExecutor(len(nodes)) as pool:
             list(pool.map(cluster.kill, nodes))
         yield nodes
@@ -145,7 +148,7 @@ def pause(cluster: Cluster, who: str = "leader") -> Iterator[Nodes]:
             with suppress(LocalError):  # it was killed meanwhile
                 cluster.resume(node)
 
-    with _healing(cluster, mend=resume):
+    with healing(cluster, mend=resume):
         for node in nodes:
             cluster.pause(node)
         yield nodes
@@ -173,7 +176,7 @@ def restart(cluster: Cluster, who: str = "leader") -> Iterator[Nodes]:
         ...     record = client.lookup("models/a")
     """
     nodes = choose(cluster, who)
-    with _healing(cluster, nodes):
+    with healing(cluster, nodes):
         for node in nodes:
             cluster.terminate(node)
         yield nodes
@@ -200,7 +203,7 @@ def rolling_restart(cluster: Cluster) -> Iterator[Nodes]:
     """
     leader = cluster.leader(deadline_s=READY_S)
     nodes = tuple(sorted(cluster.nodes, key=lambda node: node == leader))
-    with _healing(cluster):
+    with healing(cluster):
         for node in nodes:
             cluster.terminate(node)
             cluster.restart(node, deadline_s=READY_S)
@@ -241,8 +244,43 @@ def isolate(
     nodes = choose(cluster, who)
     others = [node for node in cluster.nodes if node not in nodes] + [CLIENTS] * clients
     cuts = dict.fromkeys(between(nodes, others), CUT)
-    with _healing(cluster), cluster.network.changed(cuts):
+    with healing(cluster), cluster.network.changed(cuts):
         yield nodes
+
+
+@arguments.checked
+@must_enter
+def partition(cluster: ChaosCluster, groups: Sequence[Sequence[str]]) -> Iterator[Nodes]:
+    """Split the trackers into groups that cannot reach each other, during the block.
+
+    Args:
+        cluster: A :class:`ChaosCluster`.
+        groups: Lists of ids, or of words such as ``"leader"``. The trackers that none names form
+            one more group.
+
+    Returns:
+        A context manager that gives the ids of the named trackers.
+
+    Raises:
+        BadRequest: An argument is invalid.
+        LocalError: The cluster did not recover after the block.
+
+    Example:
+        >>> with partition(cluster, [["n1", "n2"], ["n3"]]) as trackers:
+        ...     record = client.lookup("models/a")
+    """
+    require_chaos(cluster, "partition")
+    parts = [[node for who in group for node in choose(cluster, who)] for group in groups]
+    named = tuple(node for part in parts for node in part)
+    parts.append([node for node in cluster.nodes if node not in named])
+    cuts = {link: CUT for one, other in combinations(parts, 2) for link in between(one, other)}
+    if len({*named}) < len(named) or not cuts:
+        raise BadRequest(
+            f"the groups are {[*filter(None, parts)]}, expected at least two, and each tracker in "
+            f"one; nothing was changed"
+        )
+    with healing(cluster), cluster.network.changed(cuts):
+        yield named
 
 
 @arguments.checked
@@ -270,7 +308,7 @@ def bridge(cluster: ChaosCluster, who: str = "follower") -> Iterator[Nodes]:
     others = [node for node in cluster.nodes if node not in nodes]
     half = len(others) // 2
     cuts = dict.fromkeys(between(others[:half], others[half:]), CUT)
-    with _healing(cluster), cluster.network.changed(cuts):
+    with healing(cluster), cluster.network.changed(cuts):
         yield nodes
 
 
@@ -299,7 +337,7 @@ def mute(cluster: ChaosCluster, who: str = "leader") -> Iterator[Nodes]:
     nodes = choose(cluster, who)
     others = [node for node in cluster.nodes if node not in nodes]
     cuts = {(node, other): CUT for node in nodes for other in others}
-    with _healing(cluster), cluster.network.changed(cuts):
+    with healing(cluster), cluster.network.changed(cuts):
         yield nodes
 
 
@@ -329,7 +367,7 @@ def slow_network(
     require_chaos(cluster, "slow_network")
     conditions = Conditions(delay_s=in_seconds(delay_s), loss=loss)
     everywhere = dict.fromkeys(between(cluster.nodes, cluster.nodes), conditions)
-    with _healing(cluster), cluster.network.changed(everywhere):
+    with healing(cluster), cluster.network.changed(everywhere):
         yield cluster.nodes
 
 
@@ -362,7 +400,7 @@ def slow_disk(
     """
     require_chaos(cluster, "slow_disk")
     nodes = choose(cluster, who)
-    with _healing(cluster), cluster.disturbed(nodes, sync_s=sync_s):
+    with healing(cluster), cluster.disturbed(nodes, sync_s=sync_s):
         yield nodes
 
 
@@ -391,7 +429,7 @@ def hanging_disk(cluster: ChaosCluster, who: str = "leader") -> Iterator[Nodes]:
     """
     require_chaos(cluster, "hanging_disk")
     nodes = choose(cluster, who)
-    with _healing(cluster), cluster.disturbed(nodes, hangs=True):
+    with healing(cluster), cluster.disturbed(nodes, hangs=True):
         yield nodes
 
 
@@ -420,7 +458,7 @@ def full_disk(cluster: ChaosCluster, who: str = "leader") -> Iterator[Nodes]:
     """
     require_chaos(cluster, "full_disk")
     nodes = choose(cluster, who)
-    with _healing(cluster), cluster.disturbed(nodes, full=True):
+    with healing(cluster), cluster.disturbed(nodes, full=True):
         yield nodes
 
 
@@ -449,7 +487,7 @@ def failing_disk(cluster: ChaosCluster, who: str = "leader") -> Iterator[Nodes]:
     """
     require_chaos(cluster, "failing_disk")
     nodes = choose(cluster, who)
-    with _healing(cluster, nodes), cluster.disturbed(nodes, fails=True):
+    with cluster._may_end(nodes), healing(cluster, nodes), cluster.disturbed(nodes, fails=True):
         yield nodes
 
 
@@ -520,10 +558,10 @@ def _refused(
 
     def mend() -> None:
         for node in nodes:
-            cluster.kill(node)
+            cluster._processes.kill(node)
         damages.close()
 
-    with _healing(cluster, nodes, mend):
+    with cluster._may_end(nodes), healing(cluster, nodes, mend):
         for node in nodes:
             cluster.kill(node)
             damage = damages.enter_context(damaged(cluster.data_dir / node))
@@ -576,6 +614,10 @@ def lose_disk(cluster: Cluster, who: str = "follower") -> Iterator[Nodes]:
     The other trackers refuse them, because they may have voted before. They get their data back
     after the block.
 
+    An instance of a :class:`ServiceCluster` loses its whole directory for good, and its tracker is
+    replaced after the block. That needs a majority of other instances. A second loss first waits
+    for the service's check ``healed``.
+
     Args:
         cluster: Any :class:`~tracker_raft.Cluster`.
         who: A tracker's id, ``"leader"``, ``"follower"``, ``"minority"``, ``"majority"`` or
@@ -592,6 +634,12 @@ def lose_disk(cluster: Cluster, who: str = "follower") -> Iterator[Nodes]:
         >>> with lose_disk(cluster) as trackers:
         ...     record = client.lookup("models/a")
     """
+    if isinstance(cluster, ServiceCluster):
+        cluster._wait_after_loss()
+        nodes = choose(cluster, who)
+        with healing(cluster), cluster._without_disks(nodes, READY_S):
+            yield nodes
+        return
     nodes = choose(cluster, who)
     aside = {node: cluster.data_dir / f"{node}.lost" for node in nodes}
 
@@ -602,7 +650,7 @@ def lose_disk(cluster: Cluster, who: str = "follower") -> Iterator[Nodes]:
                 shutil.rmtree(cluster.data_dir / node, ignore_errors=True)
                 lost.rename(cluster.data_dir / node)
 
-    with _healing(cluster, nodes, find_again):
+    with healing(cluster, nodes, find_again):
         for node, lost in aside.items():
             cluster.kill(node)
             (cluster.data_dir / node).rename(lost)
@@ -637,7 +685,7 @@ def drift(cluster: ChaosCluster, who: str = "leader", rate: float = 2.0) -> Iter
     """
     require_chaos(cluster, "drift")
     nodes = choose(cluster, who)
-    with _healing(cluster), cluster.disturbed(nodes, clock_rate=rate):
+    with healing(cluster), cluster.disturbed(nodes, clock_rate=rate):
         yield nodes
 
 
@@ -664,7 +712,7 @@ def add_member(cluster: Cluster) -> Iterator[Nodes]:
         ...     record = client.lookup("models/a")
     """
     node = cluster.add_node(deadline_s=READY_S)
-    with _healing(cluster, mend=partial(cluster.remove_node, node, deadline_s=READY_S)):
+    with healing(cluster, mend=partial(cluster.remove_node, node, deadline_s=READY_S)):
         yield (node,)
 
 
@@ -689,7 +737,7 @@ def replace_member(cluster: Cluster, who: str = "leader") -> Iterator[Nodes]:
         ...     record = client.lookup("models/a")
     """
     (node,) = choose(cluster, who)
-    with _healing(cluster):
+    with healing(cluster):
         yield (cluster.replace_node(node, deadline_s=READY_S),)
 
 
@@ -741,21 +789,24 @@ def by_name() -> dict[str, Nemesis]:
     return {**NEMESES, **agent_faults()}
 
 
-def checked(names: tuple[str, ...]) -> tuple[str, ...]:
-    """Return ``names`` unchanged, or raise :class:`ValueError` if one of them names no fault."""
+def checked(names: tuple[str, ...], known: Collection[str] = ()) -> tuple[str, ...]:
+    """Return ``names`` unchanged, or raise :class:`ValueError` if one of them names no fault.
+    ``known`` defaults to those of :func:`by_name`."""
+    known = known or by_name()
     for name in names:
-        if name not in by_name():
-            raise ValueError(f"no fault is named {name!r}; expected one of {', '.join(by_name())}")
+        if name not in known:
+            raise ValueError(f"no fault is named {name!r}; expected one of {', '.join(known)}")
     return names
 
 
-def name_of(fault: Callable[..., object]) -> str:
-    """Return the name under which a schedule lists a context manager such as :func:`kill`."""
+def name_of(fault: Callable[..., object], known: Mapping[str, object]) -> str:
+    """Return the name under which a schedule lists a context manager such as :func:`kill`.
+    ``known`` has the faults that have a name."""
     if isinstance(fault, partial):
         given = [*map(repr, fault.args), *(f"{key}={one!r}" for key, one in fault.keywords.items())]
-        return f"{name_of(fault.func)}({', '.join(given)})"
-    known = (name for name, one in by_name().items() if one is fault)
-    return next(known, getattr(fault, "__name__", repr(fault)))
+        return f"{name_of(fault.func, known)}({', '.join(given)})"
+    names = (name for name, one in known.items() if one is fault)
+    return next(names, getattr(fault, "__name__", repr(fault)))
 
 
 def possible(cluster: Cluster) -> tuple[str, ...]:

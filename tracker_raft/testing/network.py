@@ -5,15 +5,13 @@ Connections go through :mod:`.proxy`, or are packets between the machines of :mo
 
 from __future__ import annotations
 
-import json
-import socket
 import subprocess
 import sys
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import asdict
 from pathlib import Path
-from typing import Any, ClassVar
+from typing import ClassVar
 
 from tracker_raft.cluster.ports import LOOPBACK, Hosts
 from tracker_raft.cluster.process import NEUTRAL, child_environment
@@ -21,13 +19,11 @@ from tracker_raft.errors import BadRequest, LocalError
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.unused import must_enter
 from tracker_raft.testing.conditions import Conditions
-from tracker_raft.testing.proxy import short_path
+from tracker_raft.testing.proxy_socket import PROXY_NAME, request
 from tracker_raft.testing.reserved_ports import ReservedPorts
 
 CLIENTS = "clients"
 """The name that stands for all clients at one end of a :data:`Direction`."""
-PROXY_NAME = "proxy"
-"""The socket of the proxy, in the directory of a run."""
 START_S = 10.0
 POLL_S = 0.01
 
@@ -98,13 +94,15 @@ class ProxyNetwork(Network):
     Clients are not behind it: they reach a tracker that is cut off from the others.
     """
 
+    program: ClassVar[str] = "tracker_raft.testing.proxy"
+
     def __init__(self, directory: Path) -> None:
         """Start the proxy; its socket is made in ``directory``. Raises :class:`LocalError`."""
         super().__init__()
         self.hosts = self._ports = ReservedPorts()
         self.path = directory / PROXY_NAME
         self._process = subprocess.Popen(
-            [sys.executable, "-P", "-m", "tracker_raft.testing.proxy", str(self.path)],
+            [sys.executable, "-P", "-m", self.program, str(self.path)],
             stdin=subprocess.PIPE,
             stdout=subprocess.DEVNULL,
             process_group=0,
@@ -149,17 +147,3 @@ def between(ones: Iterable[str], others: Iterable[str]) -> list[Direction]:
     """Return both directions between each node in ``ones`` and each node in ``others``."""
     others = list(others)
     return [pair for one in ones for other in others for pair in ((one, other), (other, one))]
-
-
-def request(path: Path, message: Mapping[str, Any]) -> dict[str, Any]:
-    """Send ``message`` to the proxy at ``path``, and return its answer. Raises ``OSError`` if the
-    proxy is gone."""
-    with short_path(path) as short, socket.socket(socket.AF_UNIX) as link:
-        link.settimeout(START_S)
-        link.connect(short)
-        link.sendall(json.dumps(message).encode() + b"\n")
-        with link.makefile("r") as answers:
-            answer = json.loads(answers.readline() or "null")
-    if not isinstance(answer, dict):
-        raise ConnectionResetError(f"the proxy at {path} did not answer {message}")
-    return answer

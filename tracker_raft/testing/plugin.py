@@ -1,4 +1,5 @@
-"""The pytest plugin: fixtures for trackers, and their logs in the report of a failed test.
+"""The pytest plugin: fixtures for trackers and services, and their logs in the report of a failed
+test.
 
 Every run of pytest loads it where the package is installed. So it imports clients and clusters only
 when a test asks for one of its fixtures. When the first cluster is made, what killed test runs have
@@ -8,7 +9,8 @@ left behind is removed. It uses only what pytest 7.4 and pluggy 1.0 have.
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Generator, Iterator, MutableMapping
+import sys
+from collections.abc import Callable, Generator, Iterator, MutableSequence
 from contextlib import ExitStack
 from typing import Any
 from weakref import WeakKeyDictionary, WeakSet
@@ -34,11 +36,27 @@ MARKER = (
     "...): how the cluster of the fixture tracker_cluster is started; fresh: not one that another "
     "test has used"
 )
+SERVICE_SETTINGS = (
+    "command",
+    "instances",
+    "ports",
+    "healed",
+    "env",
+    "sources",
+    "election_timeout_s",
+    "deadline_s",
+)
+SERVICE_MARKER = (
+    "tracker_service(command, instances=3, ports=[], healed=None, env={}, ...): the command that "
+    "the fixture tracker_service runs, such as [sys.executable, 'service.py']"
+)
+SERVICE_GRACE_S = 5.0
 
 Pool = dict[str, Any]
 """Clusters that no test uses now, by their settings."""
 _seed_of = WeakKeyDictionary[object, int]()
 _default_of = WeakKeyDictionary[object, DefaultCluster]()
+_service_of = WeakKeyDictionary[object, Any]()
 _has_ports = WeakSet[object]()
 
 
@@ -53,6 +71,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", MARKER)
+    config.addinivalue_line("markers", SERVICE_MARKER)
     _default_of[config] = DefaultCluster()
     config.add_cleanup(_default_of[config].close)
     if hasattr(config, "workerinput"):  # of pytest-xdist
@@ -154,7 +173,6 @@ def tracker_cluster(
     if cluster is None:
         cluster = make_tracker_cluster(**settings)
     default.choose(cluster)
-    _timelines().pop(cluster, None)
     yield cluster
     has_failed = _failed_of.get(request.node, False)
     if has_failed or fresh or key in _tracker_clusters or settings.get("agents"):
@@ -174,11 +192,64 @@ def _settings(node: pytest.Item) -> dict[str, Any]:
     return found
 
 
+@pytest.fixture
+def tracker_service(
+    request: pytest.FixtureRequest, make_tracker_cluster: Callable[..., Any]
+) -> Iterator[Any]:
+    """A new :class:`~tracker_raft.testing.ServiceCluster`: instances of your own command, each of
+    which embeds a tracker. The marker of the same name has the arguments of its ``up``::
+
+        @pytest.mark.tracker_service([sys.executable, "service.py"], instances=3, ports=["web"])
+        def test_uploads(tracker_service, chaos_seed):
+            with Chaos(tracker_service, seed=chaos_seed) as chaos: ...
+
+    The command finds the files and modules beside the test, in the current directory, and in
+    pytest's ``pythonpath``. Code in the test that names no trackers finds those of the service. An
+    instance that ends without a fault's doing fails the test.
+    """
+    default = _default_of[request.config]
+    default.isolate()
+    from tracker_raft.testing import ServiceCluster
+
+    sources = [request.path.parent, request.config.invocation_params.dir]
+    sources += request.config.getini("pythonpath")
+    service = ServiceCluster.up(**{"sources": sources, **_service_settings(request.node)})
+    try:
+        _service_of[request.node] = service
+        default.offer(service)
+        yield service
+    finally:
+        service.down(SERVICE_GRACE_S)
+    if not _failed_of.get(request.node, False):  # another fixture's teardown may have ended one
+        service._require_no_end()
+
+
+def _service_settings(node: pytest.Item) -> dict[str, Any]:
+    found: dict[str, Any] = {}
+    for marker in reversed(list(node.iter_markers("tracker_service"))):  # the closest one counts
+        if marker.args[1:] or (unknown := marker.kwargs.keys() - {*SERVICE_SETTINGS}):
+            what = f"{len(marker.args)} values without a name" if marker.args[1:] else str(unknown)
+            raise pytest.UsageError(f"expected mark.{SERVICE_MARKER}; found {what}")
+        found.update(zip(["command"], marker.args, strict=False), **marker.kwargs)
+    if "command" not in found:
+        raise pytest.UsageError(f"this test needs @pytest.mark.{SERVICE_MARKER}")
+    return found
+
+
+@pytest.hookimpl(specname="pytest_runtest_call", trylast=True)
+def pytest_after_passed_call(item: pytest.Item) -> None:
+    """Fail a test that has passed, if an instance of its service has ended by itself."""
+    if (service := _service_of.get(item)) is not None:
+        service._require_no_end()
+
+
 # -- which cluster a test finds -------------------------------------------------------------------
 
 
 @pytest.hookimpl(hookwrapper=True)
 def pytest_runtest_setup(item: pytest.Item) -> Generator[None, Any]:
+    for timeline in [one for one in _begun() if one.has_ended]:
+        _begun().remove(timeline)
     _default_of[item.config].begin_test(getattr(item, "fixturenames", ()))
     yield
 
@@ -235,32 +306,39 @@ def pytest_runtest_makereport(
         if (seed := _seed_of.get(item, None)) is not None:
             again = f"pytest --chaos-seed {seed} '{item.nodeid}'"
             report.sections.append(("chaos", f"seed {seed}; the same faults again: {again}"))
-        if call.when == "call":
-            for cluster in _clusters(item):
+        elif seeds := ", ".join(str(timeline.seed) for timeline in _begun()):
+            report.sections.append(
+                ("chaos", f"seed {seeds}; pass it as seed= to repeat the faults")
+            )
+        if call.when == "call" or (call.when == "setup" and item in _service_of):
+            clusters = _clusters(item)
+            own = (one.timeline for one in clusters if hasattr(one, "timeline"))
+            report.sections += [("timeline", str(one)) for one in dict.fromkeys([*own, *_begun()])]
+            for cluster in clusters:
                 report.sections += _said(cluster, _log_of.get(item, {}))
 
 
 def _clusters(item: pytest.Item) -> list[Any]:
     """Return the clusters among the values of the test's fixtures."""
-    values = getattr(item, "funcargs", {}).values()
+    values = [*getattr(item, "funcargs", {}).values(), _service_of.get(item)]
     bases = (base for value in values for base in type(value).__mro__)
     if not any(str(base.__module__).startswith("tracker_raft.") for base in bases):
         return []  # nothing of the package is imported for other tests
     from tracker_raft.cluster.local import Cluster
 
-    return [value for value in values if isinstance(value, Cluster)]
+    return [*dict.fromkeys(value for value in values if isinstance(value, Cluster))]
 
 
-def _timelines() -> MutableMapping[Any, Any]:
-    from tracker_raft.testing.timeline import LATEST
-
-    return LATEST
+def _begun() -> MutableSequence[Any]:
+    """Return the timelines of this test's faults. A test without any has not imported them."""
+    return getattr(sys.modules.get("tracker_raft.testing.timeline"), "BEGUN", [])
 
 
 def _said(cluster: Any, shown: dict[str, int]) -> Iterator[tuple[str, str]]:
-    if (timeline := _timelines().get(cluster)) is not None:
-        yield "timeline", str(timeline)
-    yield "trackers", "\n".join(str(report) for report in cluster.reports())
+    yield "trackers", "\n".join(str(report) for report in cluster._group.reports())
+    if hasattr(cluster, "_outputs"):
+        yield from cluster._outputs()
+        return
     logs = {node: cluster.log_path(node) for node in cluster.nodes}
     if agents := getattr(cluster, "agents", None):
         logs |= {name: agents.log_path(name) for name in agents.names}

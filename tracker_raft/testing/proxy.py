@@ -25,10 +25,9 @@ import json
 import os
 import socket
 import sys
-from collections.abc import Coroutine, Iterator
-from contextlib import contextmanager, suppress
+from collections.abc import Awaitable, Callable, Coroutine
+from contextlib import suppress
 from pathlib import Path
-from tempfile import TemporaryDirectory
 from typing import Any
 
 from tracker_raft.config import Address
@@ -37,6 +36,7 @@ from tracker_raft.protocol import wire
 from tracker_raft.support.net.tcp import TLS_FIRST_BYTE
 from tracker_raft.testing import sender_names
 from tracker_raft.testing.conditions import HEALTHY, Conditions
+from tracker_raft.testing.proxy_socket import short_path
 
 HOST = "127.0.0.1"
 POLL_S = 0.01
@@ -46,6 +46,8 @@ CHUNKS_MAX = 64
 """The most chunks in flight in one direction of a connection. At this limit the proxy stops reading
 from the sender."""
 HELLO_BYTES_MAX = 1024 * 1024
+
+Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 
 class Proxy:
@@ -57,6 +59,12 @@ class Proxy:
         self._changed = asyncio.Event()
         self._fronts: dict[tuple[str, Address], Front] = {}
         self._tasks: set[asyncio.Task[None]] = set()
+
+    async def begin(self) -> None:
+        """Do nothing. A subclass prepares here for its first request."""
+
+    def end(self) -> None:
+        """Do nothing. A subclass cleans up here, when the test's process has ended."""
 
     def of(self, source: str, target: str) -> Conditions:
         return self._conditions.get((source, target), HEALTHY)
@@ -78,12 +86,13 @@ class Proxy:
     async def serve_requests(
         self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
     ) -> None:
-        while line := await reader.readline():
-            writer.write(json.dumps(self._answer(json.loads(line))).encode() + b"\n")
-            await writer.drain()
+        with suppress(OSError):  # the process that asks may be killed
+            while line := await reader.readline():
+                writer.write(json.dumps(await self.answer(json.loads(line))).encode() + b"\n")
+                await writer.drain()
         writer.close()
 
-    def _answer(self, request: dict[str, Any]) -> dict[str, Any]:
+    async def answer(self, request: dict[str, Any]) -> dict[str, Any]:
         if "front" in request:
             key = request["front"], Address.parse(request["target"])
             if key not in self._fronts:
@@ -97,6 +106,65 @@ class Proxy:
         self._changed.set()
         self._changed = asyncio.Event()
         return {}
+
+    async def relay(
+        self,
+        source: str,
+        of_source: Streams,
+        target: str,
+        of_target: Streams,
+        target_ended: Callable[[], Awaitable[None]] | None = None,
+    ) -> None:
+        """Relay a connection until both directions have ended. ``target_ended`` is awaited before
+        the source learns that the target has closed it."""
+
+        async def there() -> None:
+            await self._forward(of_source[0], of_target[1], source, target)
+            of_target[1].close()
+
+        async def back() -> None:
+            await self._forward(of_target[0], of_source[1], target, source)
+            if target_ended is not None:
+                await target_ended()
+            of_source[1].close()
+
+        await asyncio.gather(there(), back())
+
+    async def _forward(
+        self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, source: str, target: str
+    ) -> None:
+        """Relay one direction of a connection in order, with its delays and cuts. The end of the
+        stream is delayed like the data."""
+        loop = asyncio.get_running_loop()
+        on_the_way: asyncio.Queue[tuple[float, bytes]] = asyncio.Queue(CHUNKS_MAX)
+        arriving = loop.create_task(self._arrive(on_the_way, writer, source, target))
+        due_s, data = 0.0, b"-"
+        while data:
+            try:
+                data = await reader.read(CHUNK_BYTES)
+            except OSError:
+                data = b""
+            due_s = max(due_s, loop.time() + self.of(source, target).late_s())
+            await on_the_way.put((due_s, data))
+        await arriving
+
+    async def _arrive(
+        self,
+        on_the_way: asyncio.Queue[tuple[float, bytes]],
+        writer: asyncio.StreamWriter,
+        source: str,
+        target: str,
+    ) -> None:
+        data = b"-"
+        while data:
+            due_s, data = await on_the_way.get()
+            if (left_s := due_s - asyncio.get_running_loop().time()) > 0:
+                await asyncio.sleep(left_s)
+            await self.open(source, target)
+            with suppress(OSError):
+                if not writer.is_closing():  # the receiver has given up, and tells the sender
+                    writer.write(data)
+                    await writer.drain()
 
 
 class Front:
@@ -154,48 +222,13 @@ class Front:
             writer.transport.abort()
             return
         to_node.write(first)
-        there = self._forward(reader, to_node, source, self._node)
-        back = self._forward(answers, writer, self._node, source)
-        await asyncio.gather(there, back)
+        await self._proxy.relay(
+            source, (reader, writer), self._node, (answers, to_node), self._refuse_if_gone
+        )
 
-    async def _forward(
-        self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, source: str, target: str
-    ) -> None:
-        """Relay one direction of a connection in order, with its delays and cuts. The end of the
-        stream is delayed like the data."""
-        loop = asyncio.get_running_loop()
-        on_the_way: asyncio.Queue[tuple[float, bytes]] = asyncio.Queue(CHUNKS_MAX)
-        arriving = loop.create_task(self._arrive(on_the_way, writer, source, target))
-        due_s, data = 0.0, b"-"
-        while data:
-            try:
-                data = await reader.read(CHUNK_BYTES)
-            except OSError:
-                data = b""
-            due_s = max(due_s, loop.time() + self._proxy.of(source, target).late_s())
-            await on_the_way.put((due_s, data))
-        await arriving
-
-    async def _arrive(
-        self,
-        on_the_way: asyncio.Queue[tuple[float, bytes]],
-        writer: asyncio.StreamWriter,
-        source: str,
-        target: str,
-    ) -> None:
-        data = b"-"
-        while data:
-            due_s, data = await on_the_way.get()
-            if (left_s := due_s - asyncio.get_running_loop().time()) > 0:
-                await asyncio.sleep(left_s)
-            await self._proxy.open(source, target)
-            with suppress(OSError):
-                if not writer.is_closing():  # the receiver has given up, and tells the sender
-                    writer.write(data)
-                    await writer.drain()
-        if source == self._node and not await self._target_listens():
+    async def _refuse_if_gone(self) -> None:
+        if not await self._target_listens():
             self._refuse()  # before the other side can probe it
-        writer.close()
 
 
 def _bound(port: int) -> socket.socket:
@@ -217,26 +250,18 @@ async def _hello(reader: asyncio.StreamReader) -> tuple[bytes, str]:
     return head + body, str(wire.decode_body(body).get("node"))
 
 
-@contextmanager
-def short_path(path: Path) -> Iterator[str]:
-    """Yield a path to the socket ``path`` that fits into a socket's address, of about 100 bytes."""
-    if len(os.fsencode(path)) < 100:
-        yield str(path)
-        return
-    with TemporaryDirectory(prefix="p2p-", dir="/tmp") as short:
-        Path(short, "to").symlink_to(path.parent.absolute())
-        yield f"{short}/to/{path.name}"
-
-
-async def serve(path: str) -> None:
+async def serve(proxy: Proxy, path: str) -> None:
     """Serve requests at the Unix socket ``path`` until standard input ends."""
-    proxy = Proxy()
+    await proxy.begin()
     with short_path(Path(path)) as short:
-        server = await asyncio.start_unix_server(proxy.serve_requests, short)
+        server = await asyncio.start_unix_server(proxy.serve_requests, short, backlog=1024)
     async with server:
         await asyncio.to_thread(sys.stdin.buffer.read)
-        os._exit(0)  # every connection ends at once, as when a network is gone
+        try:
+            proxy.end()
+        finally:
+            os._exit(0)  # every connection ends at once, as when a network is gone
 
 
 if __name__ == "__main__":
-    asyncio.run(serve(sys.argv[1]))
+    asyncio.run(serve(Proxy(), sys.argv[1]))

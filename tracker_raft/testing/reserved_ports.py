@@ -41,13 +41,16 @@ class ReservedPorts(Loopback):
         for number in range(1, nodes + 1):
             endpoint, raft = self._take(candidates, HTTP_PORT_OFFSET), self._take(candidates)
             if endpoint is None or raft is None:
-                raise LocalError(
-                    f"no {2 * nodes} ports on {HOST} from {ports[0]} to {ports[-1]} are free and "
-                    f"not reserved by another test; nothing was started. Set a wider "
-                    f"{port_range.VARIABLE}"
-                )
+                raise _too_few(f"{2 * nodes} ports", ports)
             found.append(NodePlace(f"n{number}", endpoint, raft))
         return tuple(found)
+
+    def port(self) -> int:
+        """Return one free port, and reserve it. Raises :class:`LocalError`."""
+        ports = port_range.chosen()
+        if (address := self._take(_candidates(ports))) is None:
+            raise _too_few("further ports", ports)
+        return address.port
 
     def _take(self, candidates: Iterator[int], *offsets: int) -> Address | None:
         """Reserve the next free port, and the ports at ``offsets`` above it."""
@@ -75,6 +78,13 @@ class ReservedPorts(Loopback):
     def close(self) -> None:
         """End all reservations. A second call does nothing."""
         self.keep_only(())
+
+
+def _too_few(wanted: str, ports: range) -> LocalError:
+    return LocalError(
+        f"no {wanted} on {HOST} from {ports[0]} to {ports[-1]} are free and not reserved by "
+        f"another test; nothing was started. Set a wider {port_range.VARIABLE}"
+    )
 
 
 def _candidates(ports: range) -> Iterator[int]:

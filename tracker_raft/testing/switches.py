@@ -6,8 +6,11 @@ call.
 
 from __future__ import annotations
 
+import errno
 import mmap
+import os
 import struct
+import time
 from dataclasses import astuple, dataclass
 from pathlib import Path
 
@@ -30,6 +33,12 @@ class Disturbance:
 
 UNDISTURBED = Disturbance()
 _FORMAT = struct.Struct("=dd???")
+LOOK_S = 0.02
+
+
+def no_space(*path: str) -> OSError:
+    """Return the error of a disk that acts as full."""
+    return OSError(errno.ENOSPC, f"{os.strerror(errno.ENOSPC)} (by a test)", *path)
 
 
 def path_of(directory: Path, node: str) -> Path:
@@ -52,3 +61,12 @@ class Switches:
 
     def set(self, disturbance: Disturbance) -> None:
         self._map[:] = _FORMAT.pack(*astuple(disturbance))
+
+    def before_sync(self, *path: str) -> None:
+        """Hang, wait or raise ``OSError``, as a disk sync would now."""
+        while (disturbance := self.get()).hangs:
+            time.sleep(LOOK_S)
+        if disturbance.sync_s:
+            time.sleep(disturbance.sync_s)
+        if disturbance.fails:
+            raise OSError(errno.EIO, f"{os.strerror(errno.EIO)} (by a test)", *path)

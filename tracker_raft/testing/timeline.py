@@ -7,7 +7,6 @@ from collections import deque
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import Final
-from weakref import WeakKeyDictionary
 
 from tracker_raft.client.calls.watch import changes_from
 from tracker_raft.client.tracker_client import TrackerClient
@@ -20,11 +19,13 @@ from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system.cancel import Cancel, interrupted_by
 
 LINES_MAX: Final = 40
-"""A timeline keeps this many of the last changes, and as many lines about faults."""
+"""A timeline keeps this many of the last changes."""
+NOTES_MAX: Final = 100
+"""It keeps this many of the last lines about faults."""
 LOOK_S: Final = 0.1
 
-LATEST: Final[WeakKeyDictionary[Cluster, Timeline]] = WeakKeyDictionary()
-"""The last timeline of each cluster, because a test may fail after its faults have ended."""
+BEGUN: Final[deque[Timeline]] = deque(maxlen=8)
+"""The timelines of the last faults, because a test may fail after its faults have ended."""
 
 
 class Timeline:
@@ -33,9 +34,19 @@ class Timeline:
 
     def __init__(self) -> None:
         self._began_s = time.monotonic()
-        self._notes: deque[tuple[float, str]] = deque(maxlen=LINES_MAX)
+        self._notes: deque[tuple[float, str]] = deque(maxlen=NOTES_MAX)
         self._changes: deque[tuple[float, str]] = deque(maxlen=LINES_MAX)
         self._place: Place | None = None
+        self.seed: int | None = None
+        self.has_ended = False
+
+    def begin(self, seed: int) -> None:
+        """Record that the faults of ``seed`` begin. Times count from now, unless there are
+        notes."""
+        if not self._notes:
+            self._began_s = time.monotonic()
+        self.seed, self._place, self.has_ended = seed, None, False
+        BEGUN.append(self)
 
     def note(self, text: str) -> None:
         self._notes.append((time.monotonic(), text))
@@ -43,7 +54,7 @@ class Timeline:
     @contextmanager
     def recording(self, cluster: Cluster) -> Iterator[None]:
         """Record the changes of names in ``cluster`` during the block."""
-        self._began_s, LATEST[cluster], stop = time.monotonic(), self, Cancel()
+        stop = Cancel()
 
         def look() -> None:
             with interrupted_by(stop):

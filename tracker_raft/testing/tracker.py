@@ -9,11 +9,8 @@
 
 from __future__ import annotations
 
-import errno
 import gc
-import os
 import signal
-import time
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -29,11 +26,10 @@ from tracker_raft.raft.election.policy import Elections, rank
 from tracker_raft.raft.log.directory import Directory
 from tracker_raft.raft.startup.load import recover
 from tracker_raft.testing.emptying import must_start_again
-from tracker_raft.testing.network import PROXY_NAME, request
+from tracker_raft.testing.proxy_socket import PROXY_NAME, request
 from tracker_raft.testing.sender_names import with_sender
-from tracker_raft.testing.switches import Switches
+from tracker_raft.testing.switches import Switches, no_space
 
-LOOK_S = 0.02
 SEGMENT_BYTES = 256 * KIB
 SNAPSHOTS = SnapshotPolicy(log_bytes_min=1024 * KIB, entries_kept=50)
 
@@ -47,16 +43,11 @@ class DisturbedDirectory(Directory):
 
     def allocate(self, name: str, size: int) -> None:
         if self._switches.get().full:
-            raise OSError(errno.ENOSPC, f"{os.strerror(errno.ENOSPC)} (by a test)", name)
+            raise no_space(name)
         super().allocate(name, size)
 
     def sync(self, name: str) -> None:
-        while (disturbance := self._switches.get()).hangs:
-            time.sleep(LOOK_S)
-        if disturbance.sync_s:
-            time.sleep(disturbance.sync_s)
-        if disturbance.fails:
-            raise OSError(errno.EIO, f"{os.strerror(errno.EIO)} (by a test)", name)
+        self._switches.before_sync(name)
         super().sync(name)
 
 

@@ -20,6 +20,7 @@ from tracker_raft.raft.membership import attested
 from tracker_raft.raft.membership.configuration import ClusterMember
 from tracker_raft.raft.membership.identity import NOT_SAID, NodeHello
 from tracker_raft.raft.transport.link_tls import LinkTls
+from tracker_raft.support.net import sockets
 
 PROBE_TIMEOUT_S = 0.25
 FAREWELL_TIMEOUT_S = 1.0
@@ -60,8 +61,9 @@ async def _ask(links: ProbeHost, node: str, address: Address, me: NodeHello) -> 
     configuration."""
     limit = attested.BYTES_MAX
     tls = links.tls.dial(node)
-    reader, writer = await asyncio.open_connection(
-        address.host, address.port, ssl=tls, server_hostname=None if tls is None else ""
+    name = None if tls is None else ""
+    reader, writer = await sockets.dial(
+        address, lambda made: asyncio.open_connection(sock=made, ssl=tls, server_hostname=name)
     )
     try:
         links.tls.require(writer.transport, node)

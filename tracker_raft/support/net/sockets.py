@@ -7,7 +7,7 @@ import asyncio
 import errno
 import socket
 import ssl
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from typing import Any
 
@@ -72,6 +72,12 @@ async def connect[Made: asyncio.BufferedProtocol](
 ) -> Made:
     """Connect with the options of :func:`prompt`, and by TLS if ``tls`` is given. Raises
     ``OSError`` when no address accepts, :class:`ssl.SSLError` when the handshake fails."""
+    return await dial(address, lambda endpoint: _open(factory, endpoint, tls))
+
+
+async def dial[Made](address: Address, opened: Callable[[socket.socket], Awaitable[Made]]) -> Made:
+    """Connect to each address of the host in turn, until ``opened`` succeeds with the socket.
+    Raises the ``OSError`` of the last one."""
     loop = asyncio.get_running_loop()
     problem = OSError(f"{address} has no address")
     for family, target in await _resolve(address):
@@ -80,7 +86,7 @@ async def connect[Made: asyncio.BufferedProtocol](
             endpoint.setblocking(False)
             prompt(endpoint)
             await loop.sock_connect(endpoint, target)
-            made = await _open(factory, endpoint, tls)
+            made = await opened(endpoint)
         except OSError as error:
             problem = error
             endpoint.close()

@@ -64,6 +64,11 @@ def user_runtime() -> tuple[Path, ...]:
     meet. Programs look in all of them. ``/run/p2p-cluster`` counts for its owner: systemd creates
     it for the agent of a fleet host, whose ``/tmp`` is private.
     """
+    return tuple(dict.fromkeys(map(_or_stand_in, real_runtime())))
+
+
+def real_runtime() -> list[Path]:
+    """Return the places of :func:`user_runtime` as they are outside of tests."""
     user = os.getuid()
     named = os.environ.get("XDG_RUNTIME_DIR", "")
     places = (named, f"{RUN}/user/{user}")
@@ -72,7 +77,7 @@ def user_runtime() -> tuple[Path, ...]:
         if (RUN / APP).lstat().st_uid == user:
             found.append(RUN / APP)
     found.append(Path(f"/tmp/{APP}-{user}"))
-    return tuple(dict.fromkeys(map(_or_stand_in, found)))
+    return found
 
 
 def stand_ins() -> dict[str, str]:

@@ -17,7 +17,8 @@ from tracker_raft.config import Address
 from tracker_raft.identity.credentials import client_context
 from tracker_raft.protocol import wire
 from tracker_raft.testing.conditions import CUT, Conditions
-from tracker_raft.testing.network import ProxyNetwork, request
+from tracker_raft.testing.network import ProxyNetwork
+from tracker_raft.testing.proxy_socket import request
 from tracker_raft.testing.sender_names import with_sender
 
 

@@ -20,6 +20,7 @@ from tracker_raft.testing.linearizability import History
 from tracker_raft.testing.nemeses import by_name
 from tracker_raft.testing.replay import Answer
 from tracker_raft.testing.report import _lane
+from tracker_raft.testing.service.nemeses import SERVICE_NEMESES
 
 VALUE = "0123456789abcdef"
 
@@ -129,7 +130,7 @@ def test_the_help_names_every_fault() -> None:
 
 def test_the_type_and_tab_know_every_fault() -> None:
     """Broken: a type checker refuses a new fault, or Tab offers one that is gone."""
-    assert [*get_args(FaultName)] == [*by_name()]
+    assert [*get_args(FaultName)] == [*by_name(), *SERVICE_NEMESES]
     shell = ShellComplete(chaos, {}, "chaos", "_COMPLETE")
     offered = [one.value for one in shell.get_completions(["--nemesis"], "kill-a")]
     assert offered == ["kill-all", "kill-agent"]

@@ -7,18 +7,20 @@ import threading
 from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext
 from itertools import islice
-from types import SimpleNamespace
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 from async_world import until
 from waiting import LIMIT_S
 
+from tracker_raft import Cluster
+from tracker_raft.errors import BadRequest
 from tracker_raft.testing import NEMESES, Chaos, History
 from tracker_raft.testing.schedule import schedule
 from tracker_raft.testing.timeline import Timeline
 
-CLUSTER: Any = SimpleNamespace(nodes=("n1", "n2", "n3"))
+CLUSTER: Any = Mock(spec=Cluster, nodes=("n1", "n2", "n3"))
 
 
 @pytest.fixture(autouse=True)
@@ -133,3 +135,21 @@ def test_a_cancelled_task_heals_the_cluster_while_the_loop_runs(
     asyncio.run(main())
     assert seen[-1] == "end"
     assert "chaos" not in [thread.name for thread in threading.enumerate()]
+
+
+def test_faults_of_ones_own_act_on_any_object():
+    @contextmanager
+    def unplug(plugs):
+        plugs.append("out")
+        yield
+        plugs.append("in")
+
+    plugs = []
+    with Chaos(plugs, seed=1, nemeses=[unplug], duration_s=0.01) as chaos:
+        chaos.wait_for(2)
+    assert plugs[:4] == ["out", "in"] * 2 and "unplug ends" in str(chaos.timeline)
+    for nemeses in [], ["kill-leader"], ["cut-pieces"]:
+        with pytest.raises(BadRequest, match="a list"):
+            Chaos(plugs, nemeses=nemeses)
+    with pytest.raises(BadRequest, match="@contextmanager"), Chaos(plugs, nemeses=[len]) as chaos:
+        chaos.wait_for(1)
