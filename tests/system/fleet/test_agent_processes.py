@@ -24,7 +24,7 @@ from waiting import wait_until
 from peer import Peer, follow
 from peer.files import failpoints
 from peer.files.source.scan import scan
-from tracker_raft.client import tracker_client
+from tracker_raft.client import base
 from tracker_raft.cluster.local import Cluster
 
 pytestmark = [pytest.mark.full, pytest.mark.usefixtures("own_machine")]
@@ -37,7 +37,7 @@ SIZE = 16 * 1024 * 1024
 @pytest.fixture(autouse=True)
 def _patient(monkeypatch: pytest.MonkeyPatch) -> None:
     be_patient(monkeypatch.setattr)
-    monkeypatch.setattr(tracker_client, "ClientConfig", lambda: PATIENT)  # the examples pass none
+    monkeypatch.setattr(base, "ClientConfig", lambda: PATIENT)  # the examples pass none
 
 
 @pytest.fixture

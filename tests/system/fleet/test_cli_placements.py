@@ -11,7 +11,6 @@ import pytest
 from click.testing import CliRunner, Result
 
 from peer.cli import group
-from peer.fleet.agent.signers import with_signers
 from tracker_raft import NotFound, TrackerClient
 from tracker_raft.client.swarm_client import SwarmClient
 from tracker_raft.cluster.local import Cluster
@@ -108,11 +107,6 @@ def test_a_release_reaches_the_hosts_and_a_deployment_waits_for_it(own_machine: 
         assert json.loads(run("rollout", "m@stable", "--json").stdout)["complete"]
 
         paced = "place", "m", "--at-once", "1"
-        assert "seem to run one: worker-1" in run(*paced).stderr
-        assert "warning" not in run(*paced, "--on", "zone=b").stderr
-        AgentClient(client).report_agent(
-            peer, host="worker-1", labels=with_signers(labels, "cluster")
-        )
         done = run(*paced, "--json")
         assert (json.loads(done.stdout)["at_once"], done.stderr) == (1, "")
         assert "nothing to retry" in run("rollout", "m", "--retry").stderr

@@ -116,4 +116,4 @@ def test_only_agents_get_tickets_for_layers_after_the_step(world):
     assert sharing_problem(eve) == LEFT_OUT
     assert not has_ticket(eve)
     with pytest.raises(NotFound):
-        eve.origin(name)
+        OriginClient(eve).origin(name)
