@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import os
 import sys
+import threading
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, closing, suppress
 from dataclasses import replace
+from functools import reduce
+from operator import or_
 from pathlib import Path
 from typing import Any, ClassVar, Self
 
@@ -93,6 +96,7 @@ class ChaosCluster(Cluster):
     _directory: RunDirectory
     _first_setup: dict[Path, bytes]
     _users: Users
+    _disturbances: dict[object, tuple[Sequence[str], dict[str, Any]]]
 
     @classmethod
     def up(
@@ -163,6 +167,7 @@ class ChaosCluster(Cluster):
 
     def _equip(self, directory: RunDirectory, network: Network, agents: int) -> None:
         self.network, self._directory = network, directory
+        self._disturbances, self._disturbing = {}, threading.Lock()
         self._users = Users(self, directory.path / "users")
         self.agents = Agents(self, directory.path / "hosts", agents)
 
@@ -246,14 +251,23 @@ class ChaosCluster(Cluster):
 
         ``changes`` are fields of :class:`~tracker_raft.testing.switches.Disturbance`.
         """
-        before = {node: self._switches(node).get() for node in nodes}
+        replace(UNDISTURBED, **changes)  # raises for an unknown field
+        fault = object()
         try:
-            for node, disturbance in before.items():
-                self._switches(node).set(replace(disturbance, **changes))
+            with self._disturbing:
+                self._disturbances[fault] = nodes, changes
+                self._set_switches(nodes)
             yield
         finally:
-            for node, disturbance in before.items():
-                self._switches(node).set(disturbance)
+            with self._disturbing:
+                self._disturbances.pop(fault, None)
+                self._set_switches(nodes)
+
+    def _set_switches(self, nodes: Sequence[str]) -> None:
+        """Put all present faults of ``nodes`` into effect. Threads may overlap them."""
+        for node in nodes:
+            faults = (changes for hit, changes in self._disturbances.values() if node in hit)
+            self._switches(node).set(replace(UNDISTURBED, **reduce(or_, faults, {})))
 
     def _switches(self, node: str) -> Switches:
         return Switches(path_of(self._directory.path, node))
@@ -263,8 +277,9 @@ class ChaosCluster(Cluster):
         follows the leader. Returns the leader. Raises :class:`~tracker_raft.errors.LocalError`
         when that is not so in time."""
         self.network.heal()
-        for node in self.nodes:
-            self._switches(node).set(UNDISTURBED)
+        with self._disturbing:
+            self._disturbances.clear()
+            self._set_switches(self.nodes)
         for report in self.reports():
             if report.paused:
                 self.resume(report.node)

@@ -81,7 +81,7 @@ def _remove_if_left(path: Path) -> bool:
         if not locks.try_lock(lock):
             return False  # in use
         with suppress(P2PError):  # killed before there was a cluster
-            end_instances(path)
+            end_instances(path, is_recent=False)
             Cluster.attach(path / DATA_NAME).down(grace_s=0)
         shutil.rmtree(path, ignore_errors=True)
     except OSError:

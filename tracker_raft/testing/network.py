@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import subprocess
 import sys
+import threading
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import asdict
@@ -18,7 +19,7 @@ from tracker_raft.cluster.process import NEUTRAL, child_environment
 from tracker_raft.errors import BadRequest, LocalError
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.unused import must_enter
-from tracker_raft.testing.conditions import Conditions
+from tracker_raft.testing.conditions import HEALTHY, Conditions
 from tracker_raft.testing.proxy_socket import PROXY_NAME, request
 from tracker_raft.testing.reserved_ports import ReservedPorts
 
@@ -44,6 +45,9 @@ class Network(ABC):
 
     def __init__(self) -> None:
         self._conditions: dict[Direction, Conditions] = {}
+        self._faults: dict[object, Mapping[Direction, Conditions]] = {}
+        """The faults that act now, in the order in which they began. Threads may overlap them."""
+        self._changing = threading.Lock()
 
     @property
     def disturbed(self) -> bool:
@@ -52,14 +56,13 @@ class Network(ABC):
 
     @must_enter
     def changed(self, conditions: Mapping[Direction, Conditions]) -> Iterator[None]:
-        """Apply ``conditions`` to their directions during the block, and restore the network after
-        it."""
-        before = self._conditions
-        self.change(conditions)
+        """Apply ``conditions`` to their directions during the block. Other faults stay as they
+        are."""
+        self._change(fault := object(), self._checked(conditions))
         try:
             yield
         finally:
-            self._set(before)
+            self._change(fault, {})
 
     def change(self, conditions: Mapping[Direction, Conditions]) -> None:
         """Apply ``conditions`` to their directions from now on, and leave the other directions
@@ -67,15 +70,30 @@ class Network(ABC):
 
         Raises :class:`BadRequest` for conditions that this network cannot have.
         """
-        self._set({**self._conditions, **conditions})
+        self._change(object(), self._checked(conditions))
 
     def heal(self) -> None:
         """End all cuts, delays and losses."""
-        self._set({})
+        with self._changing:
+            self._set({})
 
-    def _set(self, conditions: Mapping[Direction, Conditions]) -> None:
+    def _checked(self, conditions: Mapping[Direction, Conditions]) -> dict[Direction, Conditions]:
+        """Return the conditions of a new fault. A subclass may refuse them."""
+        return dict(conditions)
+
+    def _change(self, fault: object, conditions: Mapping[Direction, Conditions]) -> None:
+        with self._changing:
+            self._set({key: one for key, one in {**self._faults, fault: conditions}.items() if one})
+
+    def _set(self, faults: dict[object, Mapping[Direction, Conditions]]) -> None:
+        """Put ``faults`` into effect. The latest counts for a direction, unless another cuts it."""
+        conditions: dict[Direction, Conditions] = {}
+        for fault in faults.values():
+            for direction, how in fault.items():
+                if how == HEALTHY or not conditions.get(direction, HEALTHY).cut:
+                    conditions[direction] = how
         self._apply(conditions)
-        self._conditions = dict(conditions)
+        self._faults, self._conditions = faults, conditions
 
     @abstractmethod
     def _apply(self, conditions: Mapping[Direction, Conditions]) -> None:

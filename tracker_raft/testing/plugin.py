@@ -220,7 +220,7 @@ def tracker_service(
         yield service
     finally:
         service.down(SERVICE_GRACE_S)
-    if not _failed_of.get(request.node, False):  # another fixture's teardown may have ended one
+    if not _failed_of.get(request.node, False):  # the teardown of another fixture may end one
         service._require_no_end()
 
 
@@ -239,7 +239,7 @@ def _service_settings(node: pytest.Item) -> dict[str, Any]:
 @pytest.hookimpl(specname="pytest_runtest_call", trylast=True)
 def pytest_after_passed_call(item: pytest.Item) -> None:
     """Fail a test that has passed, if an instance of its service has ended by itself."""
-    if (service := _service_of.get(item)) is not None:
+    for service in _services(item):
         service._require_no_end()
 
 
@@ -312,10 +312,12 @@ def pytest_runtest_makereport(
             )
         if call.when == "call" or (call.when == "setup" and item in _service_of):
             clusters = _clusters(item)
-            own = (one.timeline for one in clusters if hasattr(one, "timeline"))
+            own = (one.timeline for one in _services(item))
             report.sections += [("timeline", str(one)) for one in dict.fromkeys([*own, *_begun()])]
             for cluster in clusters:
                 report.sections += _said(cluster, _log_of.get(item, {}))
+            for service in _services(item):
+                service._processes.ends().clear()  # a later test is not to blame for them
 
 
 def _clusters(item: pytest.Item) -> list[Any]:
@@ -327,6 +329,10 @@ def _clusters(item: pytest.Item) -> list[Any]:
     from tracker_raft.cluster.local import Cluster
 
     return [*dict.fromkeys(value for value in values if isinstance(value, Cluster))]
+
+
+def _services(item: pytest.Item) -> list[Any]:
+    return [one for one in _clusters(item) if hasattr(one, "_require_no_end")]
 
 
 def _begun() -> MutableSequence[Any]:

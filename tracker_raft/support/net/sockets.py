@@ -77,9 +77,10 @@ async def connect[Made: asyncio.BufferedProtocol](
 
 async def dial[Made](address: Address, opened: Callable[[socket.socket], Awaitable[Made]]) -> Made:
     """Connect to each address of the host in turn, until ``opened`` succeeds with the socket.
-    Raises the ``OSError`` of the last one."""
+    Raises the last ``OSError``, but a refusal only if all refuse: it proves that a process is
+    gone."""
     loop = asyncio.get_running_loop()
-    problem = OSError(f"{address} has no address")
+    problem: OSError | None = None
     for family, target in await _resolve(address):
         endpoint = forks.new_socket(family, socket.SOCK_STREAM, socket.IPPROTO_TCP)
         try:
@@ -88,14 +89,15 @@ async def dial[Made](address: Address, opened: Callable[[socket.socket], Awaitab
             await loop.sock_connect(endpoint, target)
             made = await opened(endpoint)
         except OSError as error:
-            problem = error
+            if problem is None or not isinstance(error, ConnectionRefusedError):
+                problem = error
             endpoint.close()
         except BaseException:
             endpoint.close()
             raise
         else:
             return made
-    raise problem
+    raise problem or OSError(f"{address} has no address")
 
 
 async def _resolve(address: Address) -> Sequence[dialling.Found]:

@@ -18,6 +18,7 @@ from tracker_raft.cluster.ports import HOST
 from tracker_raft.cluster.process import log_tail
 from tracker_raft.cluster.status import NodeReport, leader_of
 from tracker_raft.errors import BadRequest, LocalError
+from tracker_raft.identity.credentials import DIRECTORY
 from tracker_raft.support.arguments import Duration, checked_methods, in_seconds
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.unused import must_enter
@@ -37,8 +38,14 @@ NEEDS_CHECK = (
     "copies again. If only the trackers keep data, pass healed=lambda service: True"
 )
 NO_CLOCK = "no fault reaches the clock of a service; 'drift' needs the fixture tracker_cluster"
-MISTAKES = NameError, TypeError, AttributeError
-"""Errors of the user's check that no waiting cures."""
+
+
+def _takes_one_argument(function: Callable[..., object]) -> bool:
+    try:
+        inspect.signature(function).bind(None)
+    except TypeError:
+        return False
+    return True
 
 
 @checked_methods
@@ -72,7 +79,7 @@ class ServiceCluster(ChaosCluster):
         *,
         ports: Sequence[str] = (),
         healed: Callable[[Any], object] | None = None,
-        env: Mapping[str, str | os.PathLike[str]] | None = None,
+        env: Mapping[str, str | int | os.PathLike[str]] | None = None,
         sources: Sequence[str | os.PathLike[str]] = (".",),
         election_timeout_s: Duration | None = None,
         deadline_s: Duration = START_S,
@@ -92,7 +99,8 @@ class ServiceCluster(ChaosCluster):
                 copies. After a lost disk or a removed instance, the next such loss waits for it.
             env: Further variables for each instance.
             sources: The directories with the service's code, because each instance runs in an empty
-                one. They go into ``PYTHONPATH``, and a word of ``command`` may name a file in them.
+                one. They go into ``PYTHONPATH``, and have the program and the scripts of
+                ``command``.
             election_timeout_s: Replace a leader that is silent for this time.
             deadline_s: Fail after this time, such as ``"30s"``.
 
@@ -110,6 +118,8 @@ class ServiceCluster(ChaosCluster):
         check_nodes(instances)
         if inspect.iscoroutinefunction(healed):
             raise BadRequest("healed is called in a thread; write it with 'def', not 'async def'")
+        if healed is not None and not _takes_one_argument(healed):
+            raise BadRequest("healed must take one argument, which is the service")
         started = ServiceCommand(command, ports, env or {}, sources)
         until, timeline = time.monotonic() + in_seconds(deadline_s), Timeline()
         with ExitStack() as undo:
@@ -147,6 +157,11 @@ class ServiceCluster(ChaosCluster):
                 raise LocalError(
                     f"the tracker of {report.node} is none of the processes that its command has "
                     f"started, so no signal would reach it. Run the service without a container"
+                )
+            if not (self.data_dir / report.node / DIRECTORY).exists():
+                raise LocalError(
+                    f"the tracker of {report.node} does not keep its data in P2P_NODE_DATA_DIR, so "
+                    f"the faults of its disk would miss it. Pass no data_dir= to from_environment()"
                 )
 
     # -- instances --------------------------------------------------------------------------------
@@ -197,7 +212,7 @@ class ServiceCluster(ChaosCluster):
     # -- ends and waits ---------------------------------------------------------------------------
 
     def _require_no_end(self) -> None:
-        if ends := self._processes.ends:
+        if ends := self._processes.ends():
             advice = "If the test causes that, put it into 'with service.may_end(id):'."
             raise AssertionError("\n".join([*ends, advice]))
 
@@ -221,10 +236,11 @@ class ServiceCluster(ChaosCluster):
         """Ask all trackers for their state. Raises :class:`AssertionError` if an instance has ended
         without a fault's doing."""
         reports = super().reports()
-        self._require_no_end()
         for report in reports:
-            if report.reachable:
+            if report.reachable and not report.is_guest:
                 self.network.has_answered(report.node)
+                self._processes.note_tracker(report.node, report.pid, report.get("pid"))
+        self._require_no_end()
         return reports
 
     def wait_ready(self, deadline_s: Duration = 30.0) -> str:
@@ -299,7 +315,7 @@ class ServiceCluster(ChaosCluster):
             try:
                 yield
             finally:
-                self.timeline.note(f"the disk of {', '.join(nodes)} is as before")
+                self.timeline.note(f"the disk of {', '.join(nodes)} is back from {changes}")
 
     # -- losses and members -----------------------------------------------------------------------
 
@@ -325,13 +341,16 @@ class ServiceCluster(ChaosCluster):
         while True:
             self._require_no_end()
             try:
-                if result := self.healed(self):
-                    break
+                result = self.healed(self)
                 last, cause = f"returns {result!r}", None
-            except MISTAKES:
+            except NameError:  # no waiting cures that
                 raise
             except Exception as error:  # noqa: BLE001 any client's way to say "not yet"
-                last, cause = f"raises {error!r}", error
+                result, last, cause = False, f"raises {error!r}", error
+            if result is True:
+                break
+            if result:  # such as a list of results, or a coroutine
+                raise BadRequest(f"the check healed {last}, expected True or False")
             if time.monotonic() >= until:
                 text = f"the service has not healed within {limit_s:g} s: its check {last}"
                 raise AssertionError(text) from cause

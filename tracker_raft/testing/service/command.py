@@ -7,7 +7,7 @@ import os
 import re
 import site
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
 from tracker_raft.cluster.process import child_environment
@@ -18,8 +18,10 @@ from tracker_raft.testing import isolation
 from tracker_raft.testing.service import family
 
 PORT_NAME = re.compile(r"[A-Za-z][A-Za-z0-9_]*")
+PLACEHOLDER = re.compile(r"\{(\w+)\}$")
 HOME, TEMPORARY, RUNTIME, TRACKER = SUBDIRECTORIES = "home", "tmp", "run", "tracker"
 """The directories in that of an instance, which is also its working directory."""
+SCRIPTS = ".py", ".pyz", ".sh"
 
 Word = str | os.PathLike[str]
 
@@ -28,7 +30,8 @@ class ServiceCommand:
     """The user's command, with the environment of the test as it is now.
 
     Attributes:
-        words: The command. Words that name a file have become absolute.
+        words: The command. Its program and its scripts have absolute paths. Any other word may name
+            a file of data, which the instances must not share.
         ports: The names of the service's own ports.
     """
 
@@ -36,7 +39,7 @@ class ServiceCommand:
         self,
         words: Sequence[Word],
         ports: Sequence[str],
-        variables: Mapping[str, Word],
+        variables: Mapping[str, Word | int],
         sources: Sequence[Word],
     ) -> None:
         """``sources`` are the directories that have the service's files and modules. Raises
@@ -53,9 +56,13 @@ class ServiceCommand:
                 f"as ['web']. Each instance gets the number of that port in P2P_PORT_WEB"
             )
         places = [*dict.fromkeys(Path(one).absolute() for one in sources)]
-        self.words = [_located(os.fspath(word), places) for word in words]
+        self.words = [
+            _located(word, places) if not at or word.endswith(SCRIPTS) else word
+            for at, word in enumerate(map(os.fspath, words))
+        ]
+        self._sources = places
         self._inherited = _inherited(places)
-        self._given = {name: os.fspath(value) for name, value in variables.items()}
+        self._given = {name: str(value) for name, value in variables.items()}
 
     def words_for(self, ports: Mapping[str, int]) -> list[str]:
         """Return the command of one instance, with the number of each port in place of
@@ -64,6 +71,17 @@ class ServiceCommand:
         for name, number in ports.items():
             words = [word.replace(f"{{{name}}}", str(number)) for word in words]
         return words
+
+    def advice(self, status: int | None) -> Iterator[str]:
+        """Yield what may be wrong with the command, if it has ended with ``status`` at its
+        start."""
+        if status == 0:
+            yield "It must stay in the foreground"
+        for word in self.words:
+            if word.endswith(SCRIPTS) and not os.path.isabs(word):  # noqa: PTH117
+                yield f"{word} is in none of its sources=: {', '.join(map(str, self._sources))}"
+            elif (found := PLACEHOLDER.search(word)) and found[1] not in self.ports:
+                yield f"{found[0]} stays as it is, because ports= has no {found[1]!r}"
 
     def environment(
         self, directory: Path, ports: Mapping[str, int], of_tracker: Mapping[str, str]

@@ -120,9 +120,10 @@ class InstanceGroup(NodeGroup):
 
     def _why_gone(self, node: str) -> str:
         words = shlex.join(self.command.words_for(self.ports_of(node)))
-        return (
-            f"{node} exited with status {self.processes.exit_status(node)} during its start. "
-            f"It ran {words} in a directory of its own, and must stay in the foreground"
+        status = self.processes.exit_status(node)
+        ended = f"{node} exited with status {status} during its start"
+        return ". ".join(
+            [ended, f"It ran {words} in an empty directory", *self.command.advice(status)]
         )
 
     def stop_all(self, grace_s: float) -> None:

@@ -47,7 +47,7 @@ class ServiceNetwork(ProxyNetwork):
                 f"release of this library as the test"
             )
 
-    def change(self, conditions: Mapping[Direction, Conditions]) -> None:
+    def _checked(self, conditions: Mapping[Direction, Conditions]) -> dict[Direction, Conditions]:
         links = {(one, other): how for (one, other), how in conditions.items() if one != other}
         ends = {end.removesuffix(PIECES) for link in links for end in link}
         if CLIENTS in ends:
@@ -64,13 +64,13 @@ class ServiceNetwork(ProxyNetwork):
                 "start more instances, or choose fewer"
             )
         self.require_reach(ends)
-        super().change(links)
+        return links
 
-    def _set(self, conditions: Mapping[Direction, Conditions]) -> None:
-        is_change = conditions != self._conditions
-        super()._set(conditions)
-        if is_change:
-            self._note(_in_words(conditions))
+    def _set(self, faults: dict[object, Mapping[Direction, Conditions]]) -> None:
+        before = self._conditions
+        super()._set(faults)
+        if self._conditions != before:
+            self._note(_in_words(self._conditions))
 
 
 def _in_words(conditions: Mapping[Direction, Conditions]) -> str:

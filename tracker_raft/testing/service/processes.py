@@ -30,17 +30,17 @@ DONE = {
 class InstanceProcesses(Processes):
     """The processes of the instances whose directories are in ``top``. A signal goes to all
     processes of an instance, and the instance runs as long as its first process does.
-
-    Attributes:
-        ends: A text for each end that no fault has caused, with the instance's last output.
     """
 
     def __init__(self, top: Path, note: Callable[[str], object]) -> None:
         """``note`` gets a line for each start, signal and end."""
         super().__init__(top, tied=False)
-        self.ends: list[str] = []
+        self._ends: list[str] = []
         self._note = note
         self._told_to_end: set[subprocess.Popen[bytes]] = set()
+        self._families: dict[str, Family] = {}
+        self._wrapped: dict[str, tuple[subprocess.Popen[bytes], ProcessMark]] = {}
+        """The process that runs the tracker, where that is not the first one of its instance."""
         self._excused = Counter[str]()
         self._starting = threading.Lock()
         self._may_start = True
@@ -49,7 +49,7 @@ class InstanceProcesses(Processes):
         return self._data_dir / node
 
     def family(self, node: str) -> Family:
-        return Family(self.directory(node))
+        return self._families.setdefault(node, Family(self.directory(node)))
 
     def run(self, node: str, command: Sequence[str], environment: dict[str, str]) -> None:
         """Start the instance ``node``, which must not be running. Raises :class:`LocalError`."""
@@ -69,15 +69,34 @@ class InstanceProcesses(Processes):
 
     def _watch(self, node: str, child: subprocess.Popen[bytes]) -> None:
         status = child.wait()
-        if child in self._told_to_end:
-            return
-        how = f"with status {status}" if status >= 0 else f"by a signal ({strsignal(-status)})"
+        if child not in self._told_to_end:
+            how = f"with status {status}" if status >= 0 else f"by a signal ({strsignal(-status)})"
+            self._has_ended(node, f"has ended {how}")
+
+    def note_tracker(self, node: str, first_pid: int | None, pid: int) -> None:
+        """Record that ``pid`` runs the tracker of the instance that began as ``first_pid``."""
+        child = self._children[node]
+        if pid != first_pid == child.pid and (mark := ProcessMark.of(pid)):
+            self._look_at_trackers()
+            self._wrapped[node] = child, mark
+
+    def _look_at_trackers(self) -> None:
+        """Notice the ends that a wrapper or a supervisor hides."""
+        for node, (child, mark) in self._wrapped.copy().items():
+            is_gone = mark.process() is None and self._wrapped.pop(node, None)
+            if is_gone and child not in self._told_to_end and child.returncode is None:
+                self._has_ended(node, "has lost the process of its tracker")
+
+    def _has_ended(self, node: str, how: str) -> None:
         if not self._excused[node]:
             last = "\n".join(log_tail(self.log_path(node), LINES_SHOWN)) or "(none)"
-            self.ends.append(
-                f"{node} has ended {how}, and no fault has caused that. Output:\n{last}"
-            )
-        self._say(node, f"has ended {how}")
+            self._ends.append(f"{node} {how}, and no fault has caused that. Its output:\n{last}")
+        self._say(node, how)
+
+    def ends(self) -> list[str]:
+        """Return a text for each end that no fault has caused, with the instance's last output."""
+        self._look_at_trackers()
+        return self._ends
 
     def _say(self, node: str, what: str) -> None:
         """Put an event into the timeline, and between the instance's own lines."""
@@ -92,6 +111,7 @@ class InstanceProcesses(Processes):
         try:
             yield
         finally:
+            self._look_at_trackers()
             self._excused.subtract(nodes)
 
     def find(self, node: str) -> psutil.Process | None:

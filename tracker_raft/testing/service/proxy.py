@@ -56,11 +56,11 @@ class ServiceProxy(Proxy):
         self._port = self._server.sockets[0].getsockname()[1]
 
     def end(self) -> None:
-        end_instances(self._directory)
+        end_instances(self._directory, is_recent=True)
 
     def of(self, source: str, target: str) -> Conditions:
         whole = super().of(source.removesuffix(PIECES), target.removesuffix(PIECES))
-        return self._conditions.get((source, target), whole)
+        return whole if whole.cut else self._conditions.get((source, target), whole)
 
     async def answer(self, request: dict[str, Any]) -> dict[str, Any]:
         match request:

@@ -70,7 +70,7 @@ def variable(name):
 
 @call
 def start_daemon():
-    return subprocess.Popen(["sleep", "600"], start_new_session=True).pid
+    return subprocess.Popen(["sleep", "600"], start_new_session=True, env={}).pid
 
 
 @call

@@ -34,6 +34,11 @@ from tracker_raft.testing.service.nemeses import possible_on
 
 pytestmark = pytest.mark.full
 PROBED = [sys.executable, "probed_service.py"]
+ELSEWHERE = """
+import os, socket, tracker_raft
+with socket.create_server(("", int(os.environ["P2P_PORT_CALLS"]))):
+    tracker_raft.TrackerNode.from_environment(data_dir="mine").start().wait_stopped()
+"""
 up = partial(
     ServiceCluster.up, ports=["calls"], sources=[Path(__file__).parent], deadline_s=2 * LIMIT_S
 )
@@ -129,6 +134,9 @@ def test_a_lost_disk_takes_everything_and_the_next_loss_waits_for_the_users_chec
         service.healed = healed
         with lose_disk(service, "n3"):
             assert seen == [True] * 3
+        service.healed = lambda service: [False]
+        with pytest.raises(BadRequest, match="expected True or False"):
+            service.wait_healed()
         service.healed = lambda service: None
         with pytest.raises(AssertionError, match=r"has not healed within 0.2 s.*returns None"):
             service.wait_healed(0.2)
@@ -184,6 +192,19 @@ def test_an_end_that_no_fault_has_caused_is_an_error():
     assert str(service.timeline).count("n1 starts") == 2
 
 
+@pytest.mark.seconds(10)
+def test_a_wrapper_hides_no_crash():
+    service = up(["sh", "-c", '"$@"; sleep 600', "sh", *PROBED], 1)
+    try:
+        tracker = service.reports()[0].get("pid")
+        ask(service, "n1", "crash")
+        wait_until(lambda: not psutil.pid_exists(tracker), "it has ended")
+        with pytest.raises(AssertionError, match="n1 has lost the process of its tracker"):
+            service.wait_ready()
+    finally:
+        service.down()
+
+
 @pytest.mark.seconds(15)
 def test_a_fault_that_cannot_reach_its_target_raises():
     with up(["env", "-u", "P2P_TEST_INSTANCE", *PROBED], election_timeout_s=1) as service:
@@ -209,7 +230,9 @@ def test_a_fault_that_cannot_reach_its_target_raises():
     ("command", "said"),
     [
         ([sys.executable, "-c", "exit('no tea')"], r"(?s)n1 exited with status 1.*n1\n.*no tea"),
-        ([sys.executable, "missing.py"], r"(?s)ran .* missing.py in a directory of its own"),
+        ([sys.executable, "missing.py"], "missing.py is in none of its sources="),
+        (["true", "{web}"], "in the foreground. {web} stays as it is"),
+        ([sys.executable, "-c", ELSEWHERE], "does not keep its data in P2P_NODE_DATA_DIR"),
         (["no-such-program"], "n1 could not be started.*no-such-program"),
     ],
 )

@@ -10,9 +10,9 @@ from tracker_raft.testing import ServiceCluster
 from tracker_raft.testing.service.command import ServiceCommand
 
 
-def test_only_words_that_name_a_file_become_absolute(tmp_path):
+def test_only_the_program_and_its_scripts_become_absolute(tmp_path):
     (tmp_path / "service.py").touch()
-    (tmp_path / "data").mkdir()
+    (tmp_path / "data").touch()
     words = ["python", "service.py", "data", ".", "--port={web}", "{other}", "x" * 5000]
     command = ServiceCommand(words, ["web"], {}, [tmp_path / "empty", tmp_path])
     script = str(tmp_path / "service.py")
@@ -50,6 +50,7 @@ async def check(service):
         ({"ports": ["my web"]}, "different names"),
         ({"ports": [8080]}, "ports"),
         ({"instances": 2}, "odd number"),
+        ({"healed": lambda: True}, "one argument"),
         ({"healed": check}, "async def"),
     ],
 )
