@@ -43,7 +43,8 @@ class LiveShare:
         monkeypatch.setattr(beginning, "change_time_in", lambda _: self._ns())  # all are young
         monkeypatch.setattr(path_events, "GAP_S", 0.0)
         monkeypatch.setattr(record_places, "user_state", lambda: top.with_name("state"))
-        monkeypatch.setattr(watcher.Watcher, "_run", lambda one: None)
+        run = watcher.Watcher._run
+        monkeypatch.setattr(watcher.Watcher, "_run", lambda o: o._make_policy.is_live or run(o))
         monkeypatch.setattr(watcher.Watcher, "start", self._noting(watcher.Watcher.start))
         monkeypatch.setattr(reading, "fill", self._counting(reading.fill))
         for name in ("open", "scandir"):

@@ -13,7 +13,7 @@ pytestmark = pytest.mark.full
 
 SUITE = """
 import pytest
-from tracker_raft.fleet.protocol.placements import ReportAgent
+from tracker_raft.fleet.protocol.agents import ReportAgent
 from tracker_raft import P2PError, TrackerClient
 from tracker_raft.cluster import status
 

@@ -7,6 +7,7 @@ import re
 import subprocess
 import sys
 import warnings
+from contextlib import nullcontext
 from datetime import timedelta
 from functools import partial
 from inspect import currentframe
@@ -118,7 +119,8 @@ LAZY = {
     if "context manager" in function.__doc__ or name == "peer.follow"
 } | {
     "History.fault": testing.History().fault,
-    "Chaos": partial(testing.Chaos, nemeses=["kill-leader"]),
+    "Chaos": partial(testing.Chaos, nemeses=[nullcontext]),
+    "tracker_raft.testing.partition": partial(testing.partition, groups=[]),
 }
 
 

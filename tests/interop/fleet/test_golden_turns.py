@@ -45,6 +45,46 @@ def test_a_log_with_rollouts_gives_what_it_gave(seed):
     assert replay(seed, 6) == GOLDEN_6[seed]
 
 
+def one_place_more(real, line, pace, limit, rank):
+    return real(line, pace, limit + 1, rank)
+
+
+def ignores_failures(real, line, *given):
+    failures, line.failures = line.failures, ()
+    try:
+        return real(line, *given)
+    finally:
+        line.failures = failures
+
+
+def drops_all_rows(real, table, peer):
+    for row in table._rows_of(peer):
+        table._replace(row, None)
+
+
+MUTANTS = {
+    "one-place-more": ("Line", "has_place", one_place_more),
+    "failure-halts-nothing": ("Line", "has_place", ignores_failures),
+    "new-version-frees-places": ("TurnRow", "cleared", lambda *_: None),
+    "halt-ends-with-the-lease": ("TurnTable", "agent_gone", drops_all_rows),
+    "turn-outlasts-the-lease": ("TurnTable", "agent_gone", lambda *_: None),
+}
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("mutant", MUTANTS)
+def test_a_change_to_the_rules_of_version_5_is_caught(mutant, monkeypatch):
+    """No agent works with those rules any more, so only these logs guard them."""
+    from tracker_raft.fleet.machine.legacy.rollouts5 import rows, turns  # not in an old commit
+
+    owner, name, wrong = MUTANTS[mutant]
+    owner = getattr(turns if owner == "TurnTable" else rows, owner)
+    real = getattr(owner, name)
+    monkeypatch.setattr(owner, name, lambda *given: wrong(real, *given))
+    with pytest.raises(AssertionError):
+        assert all(replay(seed) == GOLDEN[seed] for seed in GOLDEN)
+
+
 if __name__ == "__main__":
     for seed in range(3):
         print(f'    {seed}: "{replay(seed, int(sys.argv[1]))}",')

@@ -10,7 +10,7 @@
 * :mod:`pushes`: publishers that run ``push``, with :mod:`push_checks`, :mod:`push_stories` and
   :mod:`push_mutants`.
 * :mod:`servers`: hosts with switch commands, with :mod:`switch_checks`, :mod:`switch_stories`,
-  :mod:`switch_runs` and :mod:`switch_mutants`. Their trackers are at cluster version 5.
+  :mod:`switch_runs` and :mod:`switch_mutants`. Their trackers are those of the last release.
 * :mod:`rollout_fleet`: the same hosts at the present version, with :mod:`rollout_checks`,
   :mod:`rollout_stories`, :mod:`rollout_runs` and :mod:`rollout_mutants`.
 * :mod:`losses`: searches for commands that lose data on such a fleet.

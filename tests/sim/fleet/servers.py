@@ -20,7 +20,7 @@ from tracker_raft.errors import LocalError
 from tracker_raft.fleet.protocol.placements import AwaitAssignments
 from tracker_raft.fleet.protocol.turns import ReportTurn
 from tracker_raft.protocol.operation_list import WRITES
-from tracker_raft.versions import TURNS_SINCE
+from tracker_raft.versions import SERVED
 
 FAILS, HANGS = "exit status 1: shape mismatch", "it did not end within its time limit"
 CRASHES = "exit status 52: the server has crashed"
@@ -209,10 +209,10 @@ class ServingHost(Host):
 
 
 class SwitchFleet(Fleet):
-    """Its trackers have the rules of cluster version 5, which replay old logs.
-    :mod:`.rollout_fleet` has the present version."""
+    """Its trackers are at the oldest cluster version that agents work with. :mod:`.rollout_fleet`
+    has the present version."""
 
-    VERSION, CHECKS = TURNS_SINCE, SwitchChecks
+    VERSION, CHECKS = SERVED, SwitchChecks
     LIMIT_S = 20.0
     """The time limit of a command that hangs."""
 

@@ -172,8 +172,9 @@ class SwitchChecks(Checks):
         may_begin = not seen.grant.is_after_halt if is_granted else name not in self._halted
         require(may_begin, Promise.HALTS, f"{said} after the halt")
         require(is_granted, promise, f"{said} without a turn")
-        others = self._switching(name) - {host}
-        has_place = seen.has_lapsed or len(others) < self._limit(name)
+        others = {one for one in self._switching(name) - {host} if self._seen[one, name].good}
+        is_new = not seen.good  # it takes no server out of service
+        has_place = seen.has_lapsed or is_new or len(others) < self._limit(name)
         require(has_place, Promise.PACED, f"{said} beside {sorted(map(str, others))}")
         if others:
             self.reached.add("together")

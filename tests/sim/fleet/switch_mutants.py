@@ -5,6 +5,7 @@ from __future__ import annotations
 from contextlib import suppress
 
 from peer.fleet.agent import switch_steps, switches
+from peer.fleet.agent.reconciler import Reconciler
 from peer.fleet.agent.switch_steps import SwitchSteps
 from peer.fleet.agent.switches import Switches
 from peer.fleet.agent.switching import Step
@@ -14,20 +15,15 @@ from tests.sim.fleet.mutants import Mutant, returns
 from tests.sim.fleet.promises import Promise
 from tests.sim.fleet.servers import SwitchFleet
 from tracker_raft.errors import LocalError
-from tracker_raft.fleet.machine.legacy.rollouts5.rows import Line, TurnRow
-from tracker_raft.fleet.machine.legacy.rollouts5.turns import TurnTable
+from tracker_raft.fleet.machine.rollouts.rollout import Rollout
 
 
-def one_place_more(real, line, pace, limit, rank):
-    return real(line, pace, limit + 1, rank)
+def one_place_more(real, rollout):
+    return 0 if rollout.is_halted else max(rollout.limit + 1 - rollout.busy, 0)
 
 
-def ignores_failures(real, line, *given):
-    failures, line.failures = line.failures, ()
-    try:
-        return real(line, *given)
-    finally:
-        line.failures = failures
+def ignores_failures(real, rollout):
+    return max(rollout.limit - rollout.busy, 0)
 
 
 def holds_nothing(real, step, *given):
@@ -45,13 +41,8 @@ def also_resumes(real, name):
     return [Step.RESUME] if is_switching else real(name)
 
 
-def drops_all_rows(real, table, peer):
-    for row in table._rows_of(peer):
-        table._replace(row, None)
-
-
 def stays(real, steps, entry):
-    steps._end(entry._replace(phase=Phase.IDLE))
+    steps._end(entry._replace(phase=Phase.IDLE, runs_good=True))
 
 
 def intent_is_success(real, journal, key):
@@ -78,18 +69,13 @@ def idle_after_a_fault(real, step, *given):
 # fmt: off
 _BY_PROMISE = {
     Promise.PACED: {
-        "one-place-more": (Line, "has_place", one_place_more, stories.leaders_die_during_a_rollout),
-        "new-version-frees-places": (
-            TurnRow, "cleared", returns(None), stories.a_fix_overtakes_a_broken_version),
+        "one-place-more": (Rollout, "room", one_place_more, stories.leaders_die_during_a_rollout),
         "resumes-without-a-turn": (
             switches, "steps_for", also_resumes, stories.an_agent_dies_in_its_turn),
     },
     Promise.HALTS: {
         "failure-halts-nothing": (
-            Line, "has_place", ignores_failures, stories.a_halt_comes_while_a_place_is_free),
-        "halt-ends-with-the-lease": (
-            TurnTable, "agent_gone", drops_all_rows,
-            stories.a_broken_version_stops_at_the_first_host),
+            Rollout, "room", ignores_failures, stories.a_halt_comes_while_a_place_is_free),
     },
     Promise.WAITS: {
         "link-needs-no-turn": (
@@ -106,19 +92,19 @@ _BY_PROMISE = {
         "intent-is-success": (
             Journal, "_read", intent_is_success, stories.an_agent_dies_in_its_turn),
     },
-    Promise.RETURNS: {
+    Promise.HAS: {
         "previous-not-protected": (
-            Journal, "contents", returns(set()), stories.a_host_fails_without_trackers),
+            Reconciler, "_protect", returns(None), stories.a_host_fails_without_trackers),
+    },
+    Promise.RETURNS: {
         "no-return": (
-            SwitchSteps, "_return", stays, stories.a_broken_version_stops_at_the_first_host),
+            SwitchSteps, "_return", stays, stories.a_host_fails_without_trackers),
     },
     Promise.BLAMES: {
         "fault-is-a-verdict": (
             SwitchSteps, "_command", fault_is_verdict, stories.a_host_cannot_switch),
     },
     Promise.FINISHES: {
-        "turn-outlasts-the-lease": (
-            TurnTable, "agent_gone", returns(None), stories.an_agent_dies_in_its_turn),
         "idle-after-a-fault": (Switches, "step", idle_after_a_fault, stories.a_host_cannot_switch),
     },
 }

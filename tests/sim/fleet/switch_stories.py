@@ -143,13 +143,9 @@ def a_fix_overtakes_a_broken_version(fleet):
 @story
 def an_agent_dies_in_its_turn(fleet):
     serving(fleet, 2, takes_s=2)
-    for keep, down_s in ((None, 0), ("none", 0), ("names", 2 * LEASE_S)):
+    for keep in None, "none", "names":
         content = fleet.release()
-        (first := loading(fleet)).crash(keep, down_s)
-        if down_s:
-            (other,) = (one for one in fleet.hosts.values() if one is not first)
-            has_gone_on = fleet.run(LEASE_S + SOON_S, lambda: other.server.running)  # noqa: B023
-            require(has_gone_on, Promise.FINISHES, "the turn outlasts the lease")
+        loading(fleet).crash(keep, 0)
         fleet.settle()
         all_run(fleet, content)
 

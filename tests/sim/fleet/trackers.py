@@ -32,12 +32,11 @@ from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.protocol.entries import pack_entry, pack_operation
 from tracker_raft.protocol.files import WatchChanges
 from tracker_raft.protocol.operation_list import WRITES
-from tracker_raft.protocol.swarm import JoinMany, Renew
+from tracker_raft.protocol.swarm import Renew
 from tracker_raft.protocol.write_queue import QueueJob
 from tracker_raft.support.system.cancel import interrupting
 from tracker_raft.versions import NEWEST
 
-JOIN_MANY_SINCE = 8
 HERE = Address("127.0.0.1", 1)
 FAILURES = "unsent", "unanswered", "late"
 """The request is lost; its reply is lost; it arrives after the caller has given up."""
@@ -100,9 +99,6 @@ class Trackers:
             return self.machine.placements.assignments(operation.peer)
         if isinstance(operation, QueueJob):  # so all tries of jobs can overlap
             return {"first": True}
-        if isinstance(operation, JoinMany) and self.machine.version < JOIN_MANY_SINCE:
-            replies = [self.run(one) for one in operation.joins()]  # as the logs of then have it
-            return {**replies[-1], "joined": len(replies)}
         if isinstance(operation, Renew):
             self._apply([pack_operation(0, 0, 0, {"op": "renew", "peers": (operation.peer,)})])
             if (left_ms := self.machine.lease_left_ms(operation.peer)) is None:

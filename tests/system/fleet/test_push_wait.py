@@ -255,7 +255,7 @@ def commit_losing_its_first_reply():
         if lost:
             return real(client, staged, **named)
         operation = CommitStage("m", bytes(staged.file.content), staged.push, staged.tags)
-        if not client.call(operation).body["committed"]:
+        if not client._client.call(operation).body["committed"]:
             return None
         lost.append(staged)
         raise OutcomeUnknown("the reply was lost")

@@ -16,9 +16,11 @@ import os, sys
 from pathlib import Path
 from machine_client import MachineClient
 from peer import Peer
+from peer.assembly import preloading
 
 trackers = MachineClient()
 Path("plain").write_text("plain")
+preloading.for_share = lambda: None  # a share loads all at its start, and has to run here
 with Peer(client=trackers) as giver, Peer(client=trackers) as taker:
     giver.share("plain", "plain")
     taker.fetch("plain", "copy")

@@ -14,7 +14,6 @@ from tracker_raft.errors import LimitReached, LocalError, NoTracker
 from tracker_raft.fleet.client.agent_client import AgentClient
 from tracker_raft.fleet.protocol.agents import REPORTS_MAX
 from tracker_raft.support.system.own_files import open_own
-from tracker_raft.versions import NEWEST
 
 pytestmark = pytest.mark.full
 
@@ -47,9 +46,8 @@ def test_a_name_is_not_ready_without_its_binding(host):
     assert host.state("a")[0] == "failed"
 
 
-@pytest.mark.parametrize("version", [4, NEWEST])
-def test_every_failure_reaches_the_trackers_and_delays_no_other_name(tmp_path, version):
-    host, names = Host(tmp_path, version), [f"a{one}" for one in range(REPORTS_MAX + 4)]
+def test_every_failure_reaches_the_trackers_and_delays_no_other_name(tmp_path):
+    host, names = Host(tmp_path), [f"a{one}" for one in range(REPORTS_MAX + 4)]
     for name in names:
         host.place(name, name, has_source=False)
     host.place("z", "z")
@@ -59,8 +57,7 @@ def test_every_failure_reaches_the_trackers_and_delays_no_other_name(tmp_path, v
     for _ in range(6):
         rounds.append({name for name in names if "nobody has it" in host.state(name)[1]})
         host.wait(1)
-    assert set().union(*rounds) == set(names)
-    assert version == 4 or all(one == set(names) for one in rounds)
+    assert all(one == set(names) for one in rounds)
 
 
 def test_a_content_that_cannot_be_announced_fails(host):
@@ -74,19 +71,20 @@ def test_a_content_that_cannot_be_announced_fails(host):
     assert host.state("a")[0] == "has"
 
 
-def test_after_a_lost_lease_only_listed_contents_count(host):
+def test_after_a_lost_lease_only_listed_contents_count(host, monkeypatch):
     contents = {host.place(name, name) for name in "abc"}
     host.wait(2)
-    join = SwarmClient(host.trackers).join_many
+    join = SwarmClient.join_many
 
-    def join_once(peer, address, contents, **options):
+    def join_once(swarm, peer, address, contents, **options):
         host.trackers.refused.pop("join_many", None)
-        joined = join(peer, address, contents[:1], **options)
-        SwarmClient(host.trackers).join_many = join
+        joined = join(swarm, peer, address, contents[:1], **options)
+        monkeypatch.setattr(SwarmClient, "join_many", join)
         host.trackers.refused["join_many"] = NoTracker("none answered")
         return joined
 
-    host.trackers.away, SwarmClient(host.trackers).join_many = True, join_once
+    host.trackers.away = True
+    monkeypatch.setattr(SwarmClient, "join_many", join_once)
     host.wait(62)
     host.trackers.away = False
     host.wait(5)

@@ -307,19 +307,6 @@ def test_names_with_one_command_switch_one_after_the_other(host):
     assert (seen, [one.name for one in host.ran]) == ([2], ["m", "m", "n"])
 
 
-@pytest.mark.full
-def test_an_older_cluster_gets_the_failure_as_a_report(tmp_path):
-    host = Server(tmp_path.resolve(), version=4)
-    host.release("v1")
-    host.broken[2] = "shape mismatch"
-    host.release("v2")
-    host.start()
-    host.wait(30)
-    assert (host.loaded, host.state("m")) == ([1, 2, 1], ("failed", "shape mismatch"))
-    host.release("v3")
-    assert (host.loaded, host.row()) == ([1, 2, 1, 3], HAS)
-
-
 def test_an_agent_without_commands_or_paces_takes_no_turn(tmp_path):
     host = Server(tmp_path.resolve())
     host.command = None
