@@ -560,7 +560,8 @@ class Peer(FleetCalls):
         """Open a version as a read-only, seekable binary file, without waiting for the download.
 
         The pieces that the program reads arrive first. They stay in the directory for temporary
-        files while the file is open. Reads raise the same errors as this call.
+        files while the file is open. A file that this peer serves is read in place, and verified
+        too. Reads raise the same errors as this call.
 
         Args:
             name_or_id: ``NAME``, ``NAME@TAG``, ``NAME@vN``, a record or a content id. The first 16

@@ -1,7 +1,8 @@
 """Opens a file of a content for a program, without waiting for the download.
 
-The agent serves the file if one runs, so that the content comes to the host once. Otherwise the
-file comes from the store, or from peers through the program's own reader.
+A file that the peer serves itself is read in place. Otherwise the agent serves it if one runs, so
+that the content comes to the host once. Without one, the file comes from the store, or from peers
+through the program's own reader.
 """
 
 from __future__ import annotations
@@ -64,6 +65,8 @@ class Opener:
         def direct(silent_s: float = 0.0) -> SeekableFile:
             return self._direct(self._sources.after_agent(request, silent_s), path, on_demand)
 
+        if self._reader.shares(request.content):
+            return buffered(direct())
         timeout_s = self._sources.timeout_s(request)
         file = self._local.open(request, path, timeout_s, direct, on_demand=on_demand)
         return buffered(direct()) if file is None else file

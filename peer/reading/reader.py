@@ -6,8 +6,8 @@
         start = file.read(0, 1024)
 
 A caller wants some bytes of one file, and should not wait for the whole content. The reader takes
-the file from the store if that has it, and otherwise from peers. When a source fails, the reader
-chooses again, and the open file goes on at the same position.
+the file from the store or from the peer's own shares if those have it, and otherwise from peers.
+When a source fails, the reader chooses again, and the open file goes on at the same position.
 """
 
 from __future__ import annotations
@@ -204,7 +204,21 @@ class Reader:
 
     def _unstored(self, wanted: Wanted, cancel: Cancel) -> FileSource:
         """Return the source for a file of a content that is not in the store."""
-        return self._from_peers(wanted, cancel)
+        return self._from_share(wanted) or self._from_peers(wanted, cancel)
+
+    def shares(self, content: bytes) -> bool:
+        """Whether this peer serves all of a content itself."""
+        return self._fetcher.sources.service.whole_files(content) is not None
+
+    def _from_share(self, wanted: Wanted) -> FileSource | None:
+        """Read a file in place that this peer serves. If it has changed, other peers step in."""
+        if (shared := self._fetcher.sources.service.whole_files(wanted.content)) is None:
+            return None
+        index = self._remember(wanted.content, shared.manifest).index
+        if (fd := open_stored(shared.sources[index.number(wanted.path)])) is None:
+            return None
+        file = PublishedFile(index.file(wanted.path), shared.manifest.piece_bytes)
+        return StoredSource(fd, file, lambda _, cancel: self._from_peers(wanted.lasting(), cancel))
 
     def _from_store(self, wanted: Wanted) -> FileSource | None:
         for _ in range(2):  # after a failure, the store has a closer look

@@ -1,7 +1,8 @@
 """Lets asyncio await the blocking calls of this library, and stop them by cancelling a task.
 
 Calls of one kind share a *lane*, which lets a bounded number of them run. So long calls hold up
-neither other kinds of calls nor the loop's executor. A running call has a thread of its own. The
+neither other kinds of calls nor the loop's executor. A call that can only wait gives its place to
+the next (:func:`step_aside`). A running call has a thread of its own. The
 thread runs under :func:`~tracker_raft.support.system.cancel.interrupted_by`, and a cancelled task
 sets that token. Only a running coroutine imports asyncio, so blocking programs do not pay for it.
 """
@@ -12,6 +13,7 @@ import contextvars
 import threading
 from collections.abc import AsyncIterator, Callable, Generator, Hashable
 from contextlib import asynccontextmanager, suppress
+from functools import partial
 from typing import TYPE_CHECKING, Final, Self, TypeAlias, TypeVar
 
 from tracker_raft.errors import Busy
@@ -26,9 +28,42 @@ Polls: TypeAlias = Generator[float, None, T]
 """A wait that asks again and again. It yields each pause in seconds, and returns its result."""
 
 LANE_CALLS_MAX: Final = 32
+ASIDE_MAX: Final = 512
+"""The most calls of a lane that wait without a place. Each still has its threads."""
 
-_lanes: dict[Hashable, tuple[Semaphore, set[object]]] = {}
-"""The lanes that are in use, by event loop and name, each with its running and waiting calls."""
+
+class _Lane:
+    """The places of one kind of calls. Only the thread of its event loop uses it."""
+
+    def __init__(self, places: Semaphore) -> None:
+        self.places = places
+        self.calls: set[object] = set()
+        """All its calls, also those that wait for a place."""
+        self.running: set[object] = set()
+        self.aside: set[object] = set()
+
+    def put_aside(self, call: object) -> None:
+        if call in self.running and len(self.aside) < ASIDE_MAX:
+            self.leave(call)
+            self.aside.add(call)
+
+    def leave(self, call: object) -> None:
+        self.aside.discard(call)
+        if call in self.running:
+            self.running.remove(call)
+            self.places.release()
+
+
+_lanes: dict[Hashable, _Lane] = {}
+"""The lanes that are in use, by event loop and name."""
+_asides = contextvars.ContextVar[list[Callable[[], object]]]("asides")
+
+
+def step_aside() -> None:
+    """Give this thread's place in its lane to the next call, because this one waits for something
+    that may never come. This does nothing outside an awaited call, and nothing the second time."""
+    with suppress(LookupError, RuntimeError):  # the latter: the loop is closed
+        _asides.get().pop()()
 
 
 @asynccontextmanager
@@ -38,25 +73,31 @@ async def in_lane(name: Hashable, limit_s: float | None = None) -> AsyncIterator
     import asyncio
 
     loop, call = asyncio.get_running_loop(), object()
-    places, calls = _lanes.setdefault((loop, name), (asyncio.Semaphore(LANE_CALLS_MAX), set()))
-    calls.add(call)
+    lane = _lanes.setdefault((loop, name), _Lane(asyncio.Semaphore(LANE_CALLS_MAX)))
+    lane.calls.add(call)
     try:
-        began_s, waits = loop.time(), places.locked()
+        began_s, waits = loop.time(), lane.places.locked()
         try:
             async with asyncio.timeout(limit_s if waits else None):
-                await places.acquire()
+                await lane.places.acquire()
         except TimeoutError:
             raise Busy(
                 f"this call waited {limit_s:g} s for {LANE_CALLS_MAX} others of its kind, and did "
                 f"not begin. Check the trackers, or give it a longer deadline_s"
             ) from None
+        lane.running.add(call)
+        asides: list[Callable[[], object]] = [
+            partial(loop.call_soon_threadsafe, lane.put_aside, call)
+        ]
+        _asides.set(asides)
         try:
             yield loop.time() - began_s if waits else 0.0
         finally:
-            places.release()
+            asides.clear()
+            lane.leave(call)
     finally:
-        calls.remove(call)
-        if not calls:
+        lane.calls.remove(call)
+        if not lane.calls:
             del _lanes[loop, name]
 
 

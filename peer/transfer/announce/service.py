@@ -415,6 +415,14 @@ class SharingService:
                 running.lease.join(content.id, complete=content.complete)
             yield
 
+    def whole_files(self, content: bytes) -> Scanned | None:
+        """Return the files from which this peer serves all of a content, unless they are about to
+        move or are expected to change."""
+        for hold in [*self._holds.get(content, {}).values()]:
+            if type(hold.content) is SharedFiles:
+                return hold.content.scanned
+        return None
+
     def holds(self, content: bytes, holder: Hashable) -> bool:
         """Whether this process serves a content for ``holder``."""
         return self.is_open and holder in self._holds.get(content, ())

@@ -12,6 +12,7 @@ from peer.content.pieces import Span
 from peer.files.partials.partial import PartialChanged
 from peer.tasks import Cancel
 from tracker_raft.errors import Damaged, LocalError, NotFound, Unavailable
+from tracker_raft.support.awaiting import step_aside
 from tracker_raft.support.system import real_time as time
 
 if TYPE_CHECKING:
@@ -91,6 +92,8 @@ def _waiting(download: Download, demand: Demand | None, cancel: Cancel | None) -
     def wait(seconds: float | None) -> None:
         if cancel.is_set():
             raise LocalError("the file is closed")
+        if download.is_stranded:
+            step_aside()
         download.arrived.wait(seconds)
 
     with cancel.waking(download.wake_readers), download.arrived:

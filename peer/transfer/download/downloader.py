@@ -78,11 +78,14 @@ from peer.transfer.swarm.zone_order import NO_SELECTION, selection_of
 from tracker_raft.errors import BadRequest, Busy, P2PError, Unavailable
 from tracker_raft.protocol.fields import ContentId
 from tracker_raft.protocol.records import PeerRecord
+from tracker_raft.support.awaiting import step_aside
 from tracker_raft.support.system import real_time as time
 
 if TYPE_CHECKING:
     from peer.files.live_fetch import LiveFetch
 
+STRANDED_S = 0.25
+"""A download that has had no source for this long lets other awaited calls go first."""
 TICK_S = 0.1
 """The interval at which a download checks its time limits and reports progress."""
 SLOW_TICK_S = 0.5
@@ -126,6 +129,8 @@ class Download:
     ended = False
     """Whether :meth:`run` has returned, or raised :attr:`error`."""
     error: BaseException | None = None
+    is_stranded = False
+    """Whether it has had no source for a while, so that its callers can only wait."""
     expects_data = True
     """Whether the download has a source or may soon have one, however slow the fleet is."""
     deltas: DeltaReceiver | None = None
@@ -617,6 +622,7 @@ class Download:
             if now_payload_bytes != payload_bytes or self._works():
                 payload_bytes = now_payload_bytes
                 silence.end()
+            self._note_stranded(not self.expects_data and silence.seconds >= STRANDED_S)
             if silence.seconds > self._limits.progress_timeout_s:
                 self._peers.uses_network = True  # the neighbour that uses it delivers nothing
             self._check_deadline(now_s)
@@ -630,6 +636,12 @@ class Download:
                 error = NoSource(self._shortage().explained(silence.seconds))
                 error.timed_out = not hopeless
                 raise error
+
+    def _note_stranded(self, is_stranded: bool) -> None:
+        was_stranded, self.is_stranded = self.is_stranded, is_stranded
+        if is_stranded and not was_stranded:
+            step_aside()
+            self.wake_readers()
 
     def _can_finish_in_part(self) -> bool:
         if self.store is not None and not self._has_a_file:

@@ -29,6 +29,7 @@ from peer.transfer.download.arriving import ArrivingFile
 from tracker_raft import Cluster, NotFound, testing
 from tracker_raft.client.transport.requester import Requester
 from tracker_raft.fleet.client.staging_client import StagingClient
+from tracker_raft.support import awaiting
 
 pytestmark = pytest.mark.full
 
@@ -244,3 +245,30 @@ async def test_a_cancelled_step_of_follow_loses_no_version(cluster, model, monke
         await cancelled_when(lambda: gate.waiting, anext(versions))
         gate.open()
         assert (await anext(versions)).path.read_bytes() == DATA
+
+
+@pytest.mark.parametrize("call", ["open", "fetch", "list_files"])
+def test_calls_that_wait_for_lost_versions_hold_up_no_other(cluster, model, monkeypatch, call):
+    monkeypatch.setattr(awaiting, "LANE_CALLS_MAX", 2)
+
+    async def main():
+        async with reader_of(cluster, model) as one:
+
+            def use(name):
+                place = [model.with_name(f"copy-{name}")] * (call == "fetch")
+                return getattr(one, call)(name, *place, stall_timeout_s="1h")
+
+            for name in "abcde":
+                one.blocking.client.publish(name, **testing.placeholder(name))
+            lost = [asyncio.ensure_future(use(name)) for name in "abcde"]
+            await asyncio.sleep(0)  # they are first in line
+            found = await asyncio.wait_for(use("m"), LIMIT_S)
+            if call == "open":
+                await found.aclose()
+            assert not any(task.done() for task in lost)
+            for task in lost:
+                task.cancel()
+            await asyncio.wait(lost)
+
+    asyncio.run(main())
+    assert not awaiting._lanes

@@ -362,7 +362,8 @@ class Requester:
                 break
             tried.append(address := choice.address)
             if call.is_background and (held := self._held(address)):
-                call.note_lost(address, held, sent=False)
+                if address not in call.declined:  # else this call has met the cause itself
+                    call.note_lost(address, held, sent=False)
                 rotation.abandoned(choice)
                 continue
             try:
