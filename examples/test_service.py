@@ -43,7 +43,7 @@ def test_no_upload_is_lost_or_stale(tracker_service: ServiceCluster, chaos_seed:
     def user(me: int) -> None:
         for number in chaos.until(len(FAULTS)):
             if me % 3:
-                names.append(name := f"{me}-{number // 3}")
+                names.append(name := f"{me}-{number // 2}")
                 use(name, f"text {number} of {me}")
             else:
                 use(random.choice(names[-4:]))

@@ -58,7 +58,7 @@ class ServiceCommand:
         places = [*dict.fromkeys(Path(one).absolute() for one in sources)]
         self.words = [
             _located(word, places) if not at or word.endswith(SCRIPTS) else word
-            for at, word in enumerate(map(os.fspath, words))
+            for at, word in enumerate(os.fspath(one) for one in words)
         ]
         self._sources = places
         self._inherited = _inherited(places)

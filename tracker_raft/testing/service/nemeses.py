@@ -63,7 +63,7 @@ def cut_pieces(service: ServiceCluster, who: str = "follower") -> Iterator[Nodes
 @arguments.checked
 @must_enter
 def cut_and_lose_disk(
-    service: ServiceCluster, who: str = "follower", cut_s: Duration = 1.0
+    service: ServiceCluster, who: str = "follower", cut_s: Duration = 2.0
 ) -> Iterator[Nodes]:
     """Do as :func:`cut_pieces` for a moment, and then as :func:`lose_disk`.
 

@@ -83,7 +83,7 @@ class InstanceProcesses(Processes):
     def _look_at_trackers(self) -> None:
         """Notice the ends that a wrapper or a supervisor hides."""
         for node, (child, mark) in self._wrapped.copy().items():
-            is_gone = mark.process() is None and self._wrapped.pop(node, None)
+            is_gone = mark.process() is None and self._wrapped.pop(node, None) is not None
             if is_gone and child not in self._told_to_end and child.returncode is None:
                 self._has_ended(node, "has lost the process of its tracker")
 
