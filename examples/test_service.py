@@ -10,13 +10,12 @@ import urllib3
 from tracker_raft.testing import Chaos, History, KeyValue, ServiceCluster, assert_linearizable
 
 FAULTS = ["kill-leader", "isolate-leader", "delay", "cut-and-lose-disk"]
+HTTP = urllib3.PoolManager(maxsize=9, retries=False, timeout=10)
 
 
 def ask(address: str, name: str = "", text: str | None = None) -> tuple[int, str]:
     try:
-        got = urllib3.request(
-            "PUT" if text else "GET", f"http://{address}/{name}", body=text, retries=0
-        )
+        got = HTTP.request("PUT" if text else "GET", f"http://{address}/{name}", body=text)
     except urllib3.exceptions.HTTPError:  # the instance may have acted on it
         return 500, ""
     return got.status, got.data.decode()
