@@ -14,7 +14,7 @@ from tracker_raft.cli.common import APP, ARGUMENTS, CLUSTER_MEANT, OF_NAMES, Gua
 from tracker_raft.cli.hint_options import completer
 from tracker_raft.cli.short_help import FIRST_COMMANDS, HELP_ALL, add_help_all, shows_all
 from tracker_raft.cli.typed import Typed, check_typed
-from tracker_raft.errors import NotFound
+from tracker_raft.errors import BadRequest, NotFound
 from tracker_raft.support.join_scheme import check_no_join_token
 from tracker_raft.support.output.printing import COMPLETER, with_typed_options
 from tracker_raft.support.system.streams import as_text
@@ -169,7 +169,10 @@ class Program(Guarded):
     ) -> tuple[str | None, click.Command | None, list[str]]:
         name = args[0]
         if name not in _TAKE_TOKENS and not ctx.resilient_parsing:
-            check_no_join_token(" ".join(args))
+            try:
+                check_no_join_token(" ".join(args))
+            except BadRequest as error:
+                ctx.fail(error.message)
         if name not in self.commands and not name.startswith("-") and not ctx.resilient_parsing:
             ctx.fail(f"No such command {name!r}. {self._suggestion(name.lower())}".rstrip())
         ctx.meta[ARGUMENTS] = [*args]

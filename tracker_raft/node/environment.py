@@ -11,27 +11,26 @@ import click
 from tracker_raft.errors import BadArgument, BadRequest
 from tracker_raft.support.values import seconds_of
 
-PREFIX: Final = "P2P_NODE_"
 VARIABLES: Final[Mapping[str, tuple[str, Callable[[str], object]]]] = {
-    "ID": ("node", str),
-    "DATA_DIR": ("data_dir", str),
-    "LISTEN": ("listen", str),
-    "RAFT_LISTEN": ("raft_listen", str),
-    "MEMBERS": ("members", str.split),
-    "SECRET": ("secret", str),
-    "SECRET_FILE": ("secret", Path),  # after SECRET, which it overrides
-    "FOUND": ("found", click.BOOL),
-    "JOIN": ("join", str),
-    "ADVERTISE": ("advertise", str),
-    "CLUSTER": ("cluster", str),
-    "INSECURE": ("insecure", click.BOOL),
-    "SECURE": ("secure", click.BOOL),
-    "TRUST": ("trust", str),
-    "HTTP": ("http", str),
-    "HTTP_OPEN": ("http_open", click.BOOL),
-    "HTTP_CERT": ("http_cert", str),
-    "HTTP_KEY": ("http_key", str),
-    "ELECTION_TIMEOUT": ("election_timeout_s", lambda text: seconds_of(text, "ms")),
+    "P2P_NODE_ID": ("node", str),
+    "P2P_NODE_DATA_DIR": ("data_dir", str),
+    "P2P_NODE_LISTEN": ("listen", str),
+    "P2P_NODE_RAFT_LISTEN": ("raft_listen", str),
+    "P2P_NODE_MEMBERS": ("members", str.split),
+    "P2P_NODE_SECRET": ("secret", str),
+    "P2P_NODE_SECRET_FILE": ("secret", Path),  # it overrides the one above
+    "P2P_NODE_FOUND": ("found", click.BOOL),
+    "P2P_NODE_JOIN": ("join", str),
+    "P2P_NODE_ADVERTISE": ("advertise", str),
+    "P2P_NODE_CLUSTER": ("cluster", str),
+    "P2P_NODE_INSECURE": ("insecure", click.BOOL),
+    "P2P_NODE_SECURE": ("secure", click.BOOL),
+    "P2P_NODE_TRUST": ("trust", str),
+    "P2P_NODE_HTTP": ("http", str),
+    "P2P_NODE_HTTP_OPEN": ("http_open", click.BOOL),
+    "P2P_NODE_HTTP_CERT": ("http_cert", str),
+    "P2P_NODE_HTTP_KEY": ("http_key", str),
+    "P2P_NODE_ELECTION_TIMEOUT": ("election_timeout_s", lambda text: seconds_of(text, "ms")),
 }
 """The argument that each variable sets, and the function that reads its text."""
 
@@ -41,14 +40,14 @@ def arguments_in(variables: Mapping[str, str], given: Mapping[str, Any]) -> dict
     none. Raises :class:`BadArgument`."""
     found = dict(given)
     for name, (argument, read) in VARIABLES.items():
-        if argument not in given and (text := variables.get(PREFIX + name, "").strip()):
+        if argument not in given and (text := variables.get(name, "").strip()):
             try:
                 found[argument] = read(text)
             except (click.BadParameter, BadRequest) as error:
-                raise BadArgument(f"{PREFIX}{name}: {error.message}") from None
+                raise BadArgument(f"{name}: {error.message}") from None
     if "data_dir" not in found:
         raise BadArgument(
-            f"{PREFIX}DATA_DIR is not set; set it to the directory for the tracker's data, or pass "
-            f"data_dir="
+            "P2P_NODE_DATA_DIR is not set; set it to the directory for the tracker's data, or pass "
+            "data_dir="
         )
     return found

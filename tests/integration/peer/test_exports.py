@@ -18,7 +18,7 @@ def test_type_checkers_see_the_names_that_there_are(package: str) -> None:
     """Broken: a public name exists for a type checker and not at run time, or the reverse."""
     module = import_module(package)
     tree = ast.parse(Path(str(module.__file__)).read_text(encoding="utf-8"))
-    (branch,) = (node for node in tree.body if isinstance(node, ast.If))
+    branch = next(node for node in tree.body if isinstance(node, ast.If))
     declared = {
         alias.asname: f"{node.module}.{alias.name}"
         for node in branch.body

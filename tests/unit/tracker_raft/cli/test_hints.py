@@ -97,4 +97,4 @@ def test_a_command_gets_only_options_that_it_has():
 def test_a_join_line_is_never_repeated():
     line = "p2p+join://a:1,b:2/authority/secret"
     result = run("run 'p2p-cluster ls'", "--trackers", f"{line},c:3", "--identity", line)
-    assert result.stderr == "error: run 'p2p-cluster ls --trackers c:3'\n"
+    assert "this is a join token" in result.stderr and "authority/secret" not in result.stderr

@@ -6,13 +6,14 @@ import pytest
 
 from tracker_raft import BadArgument, TrackerNode
 from tracker_raft.cli.node import node
-from tracker_raft.node.environment import PREFIX, VARIABLES, arguments_in
+from tracker_raft.node.environment import VARIABLES, arguments_in
+
+PREFIX = "P2P_NODE_"
 
 
 def test_it_knows_every_variable_of_the_command_but_those_of_the_log():
     of_command = {one.envvar for one in node.params if one.envvar} | {"P2P_NODE_SECRET"}
-    ours = {PREFIX + name for name in VARIABLES}
-    assert ours == of_command - {"P2P_NODE_LOG_LEVEL", "P2P_NODE_LOG_FORMAT"}
+    assert VARIABLES.keys() == of_command - {"P2P_NODE_LOG_LEVEL", "P2P_NODE_LOG_FORMAT"}
 
 
 def test_the_values_have_the_forms_of_the_command():
@@ -38,7 +39,7 @@ def test_the_values_have_the_forms_of_the_command():
 
 def test_each_variable_is_an_argument(monkeypatch):
     for name in VARIABLES:
-        monkeypatch.setenv(PREFIX + name, "pinned" if name == "TRUST" else "1")
+        monkeypatch.setenv(name, "pinned" if "TRUST" in name else "1")
     assert TrackerNode.from_environment().id == "1"
 
 
