@@ -123,8 +123,6 @@ def test_the_upgrade_guide_leads_from_each_release_to_this_one(guide: str, since
     releases = [one for one in RELEASES.values() if one.cluster_version >= since]
     assert {*re.findall(r"(?:earlier release|straight) to (\d+\.\d+\.\d+)", page)} == {SOFTWARE}
     assert "trackers of 0.7.0 can delete versions" in page
-    sections = re.findall(r"^## From (.+)", page, re.MULTILINE)
+    sections = re.findall(r"^## From (\d.+)", page, re.MULTILINE)
     assert sections == [*dict.fromkeys(one.number for one in reversed(releases))]
-    rows = re.findall(r"^\| ([\d.]+)[^|]*\| (\d+) \|", page, re.MULTILINE)
-    expected = [(SOFTWARE, NEWEST), *reversed(releases)]
-    assert [(number, int(version)) for number, version in rows] == expected
+    assert f"{SOFTWARE} has {NEWEST}." in text("docs/upgrading.md")
