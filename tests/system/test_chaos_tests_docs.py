@@ -18,6 +18,13 @@ DOCS = Path(__file__).parent.parent.parent / "docs"
 TEXT = (DOCS / "chaos-tests.md").read_text(encoding="utf-8")
 FLEET = (DOCS / "fleet/python.md").read_text(encoding="utf-8")
 AGENTS = FLEET.partition("\n## Chaos tests with agents\n")[2]
+SHOP = """
+import pytest, unittest.mock
+
+@pytest.fixture
+def shop():
+    return unittest.mock.Mock(order=str)
+"""
 
 
 def blocks(language: str, text: str = TEXT) -> list[str]:
@@ -73,6 +80,8 @@ def test_the_report_and_the_picture_are_those_of_the_command(
 @pytest.mark.full
 @pytest.mark.seconds(120)
 def test_the_examples_with_users_asyncio_a_guest_and_agents_pass(tmp_path: Path) -> None:
-    for number, suite in enumerate(blocks("py", TEXT + AGENTS)):
-        (tmp_path / f"test_{number}.py").write_text(suite, encoding="utf-8")
-    assert "4 passed" in run_pytest(cwd=tmp_path)
+    for number, code in enumerate(blocks("py", TEXT + AGENTS)):
+        name = "service" if "from_environment" in code else f"test_{number}"
+        (tmp_path / f"{name}.py").write_text(code, encoding="utf-8")
+    (tmp_path / "conftest.py").write_text(SHOP, encoding="utf-8")
+    assert "6 passed" in run_pytest(cwd=tmp_path)

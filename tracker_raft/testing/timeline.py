@@ -30,7 +30,12 @@ BEGUN: Final[deque[Timeline]] = deque(maxlen=8)
 
 class Timeline:
     """The faults of one :class:`~tracker_raft.testing.Chaos`, and the changes of names among them.
-    A change has the time at which a tracker first showed it."""
+    A change has the time at which a tracker first showed it.
+
+    Attributes:
+        seed: The seed of its last faults, or None before any.
+        has_ended: Whether those faults have ended.
+    """
 
     def __init__(self) -> None:
         self._began_s = time.monotonic()

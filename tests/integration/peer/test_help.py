@@ -184,7 +184,7 @@ def test_the_examples_of_the_functions_run(tmp_path, monkeypatch):
             monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path / "config"))  # for the join
             monkeypatch.setenv("P2P_STATE_DIR", str(tmp_path / "state"))
             for function in FUNCTIONS.values():
-                if "cluster" not in inspect.signature(function).parameters:  # not a fault
+                if not {"cluster", "service"} & {*inspect.signature(function).parameters}:  # faults
                     exec(example_of(function), NAMES | given)
         assert client.lookup("models/c@stable").size == 8000
     for name in ("copy.bin", "current.bin"):

@@ -65,7 +65,7 @@ class ServiceCluster(ChaosCluster):
 
     healed: Callable[[Any], object] | None
     timeline: Timeline
-    network: ServiceNetwork
+    _network: ServiceNetwork
     _group: InstanceGroup
     _processes: InstanceProcesses
     _emptied: frozenset[str] = frozenset()
@@ -132,7 +132,7 @@ class ServiceCluster(ChaosCluster):
             undo.callback(group.stop_all, 0)
             service = cls(group)
             service._equip(directory, network, agents=0)
-            service.healed, service.timeline = healed, timeline
+            service.healed, service.timeline, service._network = healed, timeline, network
             service._start(until)
             undo.pop_all()
         return service
@@ -238,7 +238,7 @@ class ServiceCluster(ChaosCluster):
         reports = super().reports()
         for report in reports:
             if report.reachable and not report.is_guest:
-                self.network.has_answered(report.node)
+                self._network.has_answered(report.node)
                 self._processes.note_tracker(report.node, report.pid, report.get("pid"))
         self._require_no_end()
         return reports
@@ -304,7 +304,7 @@ class ServiceCluster(ChaosCluster):
         """Disturb the disks of ``nodes`` during the block. Their clocks are out of reach."""
         if "clock_rate" in changes:
             raise BadRequest(NO_CLOCK)
-        self.network.require_reach(nodes := [*map(self._any, nodes)])
+        self._network.require_reach(nodes := [*map(self._any, nodes)])
         return self._with_disturbed_disks(nodes, changes)
 
     @contextmanager
@@ -410,7 +410,7 @@ class ServiceCluster(ChaosCluster):
     def _add(self, node: str | None, deadline_s: float, progress: growth.Progress) -> str:
         until = time.monotonic() + deadline_s
         added = super()._add(node, deadline_s, progress)
-        self.network.has_answered(added)
+        self._network.has_answered(added)
         self._wait_for_ports([added], until)
         self.timeline.note(f"{added} is added")
         return added

@@ -6,7 +6,6 @@ import shlex
 import socket
 import threading
 from collections.abc import Callable
-from datetime import UTC, datetime
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -45,8 +44,7 @@ class InstanceGroup(NodeGroup):
         note: Callable[[str], object],
     ) -> None:
         """Prepare a new cluster in ``run``, and start nothing. Raises :class:`LocalError`."""
-        created = datetime.now(UTC).isoformat(timespec="seconds")
-        layout = Layout(DEFAULT_CLUSTER, created, network.hosts.places(instances))
+        layout = Layout(DEFAULT_CLUSTER, "", network.hosts.places(instances))
         launch = Launch(tied=True, hosts=network.hosts, election_timeout_s=election_timeout_s)
         super().__init__(run.data_dir, layout, launch)
         self.processes = InstanceProcesses(run.path / INSTANCES, note)
