@@ -42,7 +42,9 @@ class Machines:
         folders.pop(node, None)
         if old:
             folders[node] = self._folder
-        self._releases.write_text(json.dumps(folders), encoding="utf-8")
+        # In one step, because a tracker that is starting reads the file.
+        (new := self._releases.with_suffix(".new")).write_text(json.dumps(folders), "utf-8")
+        new.replace(self._releases)
 
     def restart(self, node: str, *, old: bool = False) -> None:
         """With another release; the node must not run."""
