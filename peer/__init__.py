@@ -10,7 +10,8 @@ through which peers find each other. ::
 
 :func:`follow` fetches each new version, and :func:`open` reads a file while it arrives. A
 :class:`Peer` has the same calls, and keeps its connections between them. :class:`AsyncPeer` is for
-asyncio. :func:`push` and :func:`path` are for a fleet, whose agents keep files on many hosts.
+asyncio. A :class:`Store` keeps replicated files inside a service. :func:`push` and :func:`path` are
+for a fleet, whose agents keep files on many hosts.
 
 ``docs/library.md`` is the guide, and ``docs/python.md`` is the reference. ``docs/errors.md``
 explains each error. The rest of this text is for readers of the source.
@@ -71,6 +72,12 @@ if TYPE_CHECKING:
     from peer.files.destination import Occupied as Occupied
     from peer.files.partials.partial import BeingFetched as BeingFetched
     from peer.fleet.api import push as push
+    from peer.fleet.embedded.async_store import AsyncStore as AsyncStore
+    from peer.fleet.embedded.results import InstanceStatus as InstanceStatus
+    from peer.fleet.embedded.results import StoreFull as StoreFull
+    from peer.fleet.embedded.results import StoreStatus as StoreStatus
+    from peer.fleet.embedded.results import TooFewCopies as TooFewCopies
+    from peer.fleet.embedded.store import Store as Store
     from peer.fleet.pushing.request import NotPushed as NotPushed
     from peer.fleet.pushing.request import NotRolledOut as NotRolledOut
     from peer.fleet.pushing.request import Pushed as Pushed
@@ -100,6 +107,9 @@ else:
             "peer.files.destination": "NoSpace Occupied",
             "peer.files.partials.partial": "BeingFetched",
             "peer.fleet.api": "push",
+            "peer.fleet.embedded.async_store": "AsyncStore",
+            "peer.fleet.embedded.results": "InstanceStatus StoreFull StoreStatus TooFewCopies",
+            "peer.fleet.embedded.store": "Store",
             "peer.fleet.pushing.request": "NotPushed NotRolledOut Pushed",
             "peer.following.subscription": "Following",
             "peer.limits": "PeerLimits",

@@ -215,6 +215,8 @@ class Features:
     is at. A removal can report any number of versions."""
     foundings = Feature(12)
     """The state has the id of the cluster's founding (:mod:`tracker_raft.protocol.founding`)."""
+    stores = Feature(12)
+    """An agent can be an instance of a store (:mod:`tracker_raft.fleet.machine.stores`)."""
 
 
 # The same numbers, for code that has only a number: requests, clients and messages.

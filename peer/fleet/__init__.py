@@ -14,6 +14,7 @@ From the lowest layer up:
 * :mod:`.following` lets servers load each new version, and take part in rollouts.
 * :mod:`.pushing` publishes a version once agents hold it, and :mod:`.api` has :func:`peer.push`.
 * :mod:`.calls` has the methods that the fleet adds to :class:`peer.Peer`.
+* :mod:`.embedded` has :class:`peer.Store`, which is an agent inside a program.
 * :mod:`.cli` has the commands.
 
 Agents and servers share :mod:`.loads`, which says which versions the servers of this process are

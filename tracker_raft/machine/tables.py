@@ -10,12 +10,13 @@ from typing import Any, Final
 from tracker_raft.config import MachineLimits
 from tracker_raft.fleet.machine import upgrades as fleet_upgrades
 from tracker_raft.fleet.machine.for_core import FleetTables
-from tracker_raft.fleet.machine.handlers import placements, pushes
+from tracker_raft.fleet.machine.handlers import placements, pushes, stores
 from tracker_raft.fleet.machine.jobs import Jobs
 from tracker_raft.fleet.machine.legacy import decoding as fleet_decoding
 from tracker_raft.fleet.machine.placements import PlacementTable
 from tracker_raft.fleet.machine.pushed_versions import PushedVersions
 from tracker_raft.fleet.machine.pushes import PushTable
+from tracker_raft.fleet.machine.stores import StoreTable
 from tracker_raft.machine.access.accounts import AccountTable
 from tracker_raft.machine.access.audit import AuditTrail
 from tracker_raft.machine.access.keys import AccessTable
@@ -45,7 +46,7 @@ from tracker_raft.protocol.records import FileRecord
 from tracker_raft.protocol.sessions import CloseSession, OpenSession
 from tracker_raft.versions import Features
 
-HANDLER_MODULES: Final = names, swarm, access, cluster, placements, pushes, origins
+HANDLER_MODULES: Final = names, swarm, access, cluster, placements, pushes, stores, origins
 """Importing these registers their handlers."""
 # The machine opens sessions itself: the tracker adds a field to the logged operation.
 require_handlers(cls for cls in DECLARED.values() if cls is not OpenSession)
@@ -127,6 +128,7 @@ class Tables:
             features,
             self.placements.rollouts.releases_of,
         )
+        self.stores = StoreTable(digest, self.registry, self.placements, self.pushes)
         self.fleet: Fleet = FleetTables(self.placements, self.pushes)
         timed = self.pushes, self.placements  # pushes before the copies of what they have staged
         self.fleet_work = FleetWork(timed, self.fleet.dependents)
@@ -150,6 +152,7 @@ class Tables:
             self.origins,
             self.publishers,
             self.backed_up,
+            self.stores,
         )
         """All parts of the state, in the order in which they expire and are written to a snapshot.
         That order is part of the format."""

@@ -54,7 +54,7 @@ from tracker_raft.protocol.access import Actor
 from tracker_raft.protocol.costs import NAMES_MAX, SMALL
 from tracker_raft.protocol.entries import LoggedOperation, unpack_entry
 from tracker_raft.protocol.fields import check_int
-from tracker_raft.protocol.files import Publish
+from tracker_raft.protocol.files import Publish, PublishIf
 from tracker_raft.protocol.founding import Founding
 from tracker_raft.protocol.operation import Kind, Operation, names_written
 from tracker_raft.protocol.operation_list import COSTS, RENEW_MANY
@@ -227,7 +227,7 @@ class TrackerMachine:
         mark, actor = UNREADABLE, self._sessions.actor(session)
         try:
             operation = DECODER.parse(body, self.features.version)
-            mark = 0 if isinstance(operation, Publish) else mark_of(operation)
+            mark = 0 if type(operation) in (Publish, PublishIf) else mark_of(operation)
             self._tables.access.require_valid(actor)
             self.namespaces.check(actor, names_written(operation))
             call = Call(actor, self.time_ms, self.time_ms, position)

@@ -30,6 +30,7 @@ from tracker_raft.fleet.protocol import (
     releases,
     rollouts,
     staging,
+    stores,
     turns,
 )
 from tracker_raft.origins.protocol import mirror_use
@@ -77,6 +78,7 @@ _MODULES: Final = (
     releases,
     rollouts,
     staging,
+    stores,
     turns,
     mirror_use,
     origins,

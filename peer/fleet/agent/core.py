@@ -15,7 +15,7 @@ from peer.fleet.agent.assignments import AssignmentWatch
 from peer.fleet.agent.copy_reports import CopyReports
 from peer.fleet.agent.courses import Courses
 from peer.fleet.agent.fetches import Fetches
-from peer.fleet.agent.guard import FORMER_S, TrackerGuard, forget_former, note_holder
+from peer.fleet.agent.guard import FORMER_S, RefusingGuard, TrackerGuard, forget_former, note_holder
 from peer.fleet.agent.heartbeat import Heartbeat
 from peer.fleet.agent.interfaces import Origins, Transfers
 from peer.fleet.agent.paths import PlacedPaths
@@ -45,6 +45,8 @@ class AgentCore:
     Placements select hosts by their ``labels``. ``on_event`` receives log lines for people.
     ``host`` defaults to the name of this host, and ``run`` to a new number for this start.
     ``commands`` run when placed names switch, and ``witnesses`` say what the servers do in between.
+    With ``instance_of``, the agent takes only the versions of that :class:`peer.Store`, and evicts
+    nothing for room.
 
     Raises :class:`LocalError` if the store cannot record a new peer id, or if its journal cannot be
     read.
@@ -65,11 +67,15 @@ class AgentCore:
         run: int | None = None,
         commands: SwitchCommands | None = None,
         witnesses: Witnesses | None = None,
+        instance_of: str = "",
     ) -> None:
         self._witnesses = witnesses
         self.journal, self._commands = Journal(store.directory, store.disk), commands
         note_holder(store.directory, peer_id, store.disk)
-        store.guard_by(guard := TrackerGuard(store.directory, trackers, store.disk))
+        guard: TrackerGuard | RefusingGuard = TrackerGuard(store.directory, trackers, store.disk)
+        if instance_of:
+            guard = RefusingGuard(store)
+        store.guard_by(guard)
         self._store, self._trackers, self._transfers = store, trackers, transfers
         self._paths, self._peer, self._on_event = paths, peer_id, on_event
         self._scope = scope.child()
@@ -82,7 +88,14 @@ class AgentCore:
             self._scope, store, trackers, transfers, self.serving, guard, on_event
         )
         self.heartbeat = Heartbeat(
-            self._scope, peer_id, trackers, labels or {}, store.limit_bytes, host=host, run=run
+            self._scope,
+            peer_id,
+            trackers,
+            labels or {},
+            store.limit_bytes,
+            host=host,
+            run=run,
+            instance_of=instance_of,
         )
 
     @property

@@ -14,7 +14,7 @@ from functools import partial
 from typing import Final
 
 from peer.content.manifest import Manifest
-from peer.fleet.agent.guard import TrackerGuard
+from peer.fleet.agent.guard import RefusingGuard, TrackerGuard
 from peer.fleet.agent.interfaces import Transfers
 from peer.fleet.agent.serving import StoreServing
 from peer.fleet.agent.store_job import StoreJob
@@ -85,7 +85,7 @@ class Fetches:
         trackers: Trackers,
         transfers: Transfers,
         serving: StoreServing,
-        guard: TrackerGuard,
+        guard: TrackerGuard | RefusingGuard,
         on_event: Callable[[str], object] = _log.info,
     ) -> None:
         """Prepare to fetch into ``store``. ``on_event`` receives a log line when a fetch begins,

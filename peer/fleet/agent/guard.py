@@ -112,3 +112,33 @@ class TrackerGuard:
             return self._agent_calls.held_copies(former[0], deadline_s=CALL_S).contents
         except NotFound:
             return frozenset()
+
+
+class RefusingGuard:
+    """Lets ``store`` evict no copy for room. An instance of a :class:`peer.Store` has this guard,
+    because it frees what it does not need as soon as the trackers allow it."""
+
+    def __init__(self, store: ContentStore) -> None:
+        self._store = store
+
+    def making_room(self, content: bytes, *, is_last_resort: bool = False) -> RefusingGuard:
+        return self
+
+    def staying(self, store: ContentStore) -> list[Staying]:
+        return []
+
+    def needed(self, *, with_surplus: bool = False) -> Collection[bytes]:
+        here = self._store.snapshot(wait=False)
+        return here.stored.keys() | here.damaged
+
+    def worths(self, contents: Sequence[bytes]) -> Mapping[bytes, Worth]:
+        return {}
+
+    def release(
+        self,
+        contents: Collection[bytes],
+        *,
+        only_duplicates: bool = False,
+        with_surplus: bool = False,
+    ) -> Collection[bytes]:
+        return contents

@@ -74,6 +74,7 @@ class Heartbeat:
         *,
         host: str | None = None,
         run: int | None = None,
+        instance_of: str = "",
     ) -> None:
         self.is_heard = False
         """The trackers know this agent."""
@@ -92,7 +93,7 @@ class Heartbeat:
         """The callback for a heartbeat that the trackers could not serve. It gets its duration."""
         self._progress_s = 0.0
         self._overruling: Sequence[AgentReport] = ()
-        self._scope, self._peer = scope, peer
+        self._scope, self._peer, self._instance_of = scope, peer, instance_of
         self._agent_calls = AgentClient(trackers)
         self._labels, self._limit_bytes = dict(labels), limit_bytes
         self._host, self._run = host or host_name(), run or new_run()
@@ -290,6 +291,7 @@ class Heartbeat:
             reports=reports,
             codes=codes_of(reports),
             run=run,
+            store=self._instance_of,
             deadline_s=deadline_s,
         )
         if isinstance(lease, AgentLease):  # a caller's own client may return a plain number

@@ -114,12 +114,16 @@ class StoreServing:
     def serve_soon(self, scanned: Scanned, content: bytes) -> None:
         """Like :meth:`serve`, but trackers that are away hold the caller up only briefly."""
         if self._are_many:  # the trackers hear of it later, so nothing waits for them
-            with self._alone(content):
-                self._attempt(content, partial(self._serve, scanned, content, later=True))
+            self.serve_unannounced(scanned, content)
             return
         work = partial(self.serve, scanned, content)
         with suppress(Closing, Busy):  # the loop tries again
             self._scope.spawn("agent-serve", work, wait_s=ANNOUNCE_S)
+
+    def serve_unannounced(self, scanned: Scanned, content: bytes) -> None:
+        """Like :meth:`serve`, but the trackers hear of it later, together with others."""
+        with self._alone(content):
+            self._attempt(content, partial(self._serve, scanned, content, later=True))
 
     @contextmanager
     def arriving(self, content: bytes) -> Iterator[None]:

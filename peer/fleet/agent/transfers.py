@@ -75,7 +75,7 @@ class PeerTransfers:
             self._starved.pass_on(relay, fetch.content, into)
             return needs_pieces(manifest)
 
-        previous = previous_version(self._store, fetch.name)
+        previous = self.previous(fetch)
         options = DownloadOptions(
             local=self._store.pieces,
             previous=previous,
@@ -95,6 +95,10 @@ class PeerTransfers:
             known=fetch.record,
         )
         return self._fetcher.fetch(request)
+
+    def previous(self, fetch: ContentFetch) -> Scanned | None:
+        """Return the stored version from which a fetch takes deltas."""
+        return previous_version(self._store, fetch.name)
 
     def _wait_for_read(self, name: str, fetch: ContentFetch) -> bool:
         """Wait briefly for the end of a read of the name at its origin. Return whether one ran."""

@@ -18,11 +18,13 @@
         damaged              exists if it was whole once
         base                 exists if a push left it (:mod:`peer.fleet.store.bases`)
     damaged/abcd...          files with wrong pieces, by key, until they are repaired
+    @intake/N/               the files of a running put (:mod:`.intake`)
     removed/                 what is being removed
     placed                   the ids of the contents that are placed here, one in a line
     holder                   under which peer id trackers count its copies
                              (:mod:`peer.fleet.agent.guard`)
     founding                 the founding of its cluster (:mod:`.founding`)
+    instance                 whose directory it is, for a :class:`peer.Store`
     switches/                the agent's journal (:mod:`.local.journal`)
     links/                   the last versions of each link (:mod:`.local.link_history`)
     lending                  a named pipe to the running agent
@@ -110,6 +112,14 @@ class ContentDirectory:
 
     def read_manifest(self) -> bytes | None:
         return self.disk.read(self._manifest)
+
+    def create_synced(self, manifest: bytes, names: Iterable[str]) -> list[Place]:
+        """Write the records of a verified content into its new directory. They say that it is
+        synced, so the caller syncs the returned paths and its files before anybody sees it."""
+        self.disk.create(self._manifest, manifest)
+        self.disk.create(f"{self.place}/names", "".join(f"{one}\n" for one in names).encode())
+        self.disk.create(f"{self.place}/verified", _SYNCED)  # if it is lost, it is verified again
+        return [self._manifest, f"{self.place}/names", self.place]
 
     def set_used(self) -> None:
         self.disk.set_time(self._manifest)
@@ -365,6 +375,9 @@ class StoreLayout:
         """Return the content ids of the directories in ``contents`` and in ``incoming``, even of
         those without a manifest."""
         return self._ids(self._contents), self._ids(self._incoming)
+
+    def incoming_ids(self) -> set[bytes]:
+        return self._ids(self._incoming)
 
     def _ids(self, directory: Path) -> set[bytes]:
         try:

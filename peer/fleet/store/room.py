@@ -254,7 +254,7 @@ class Room:
         """Remove those of ``contents`` that may be evicted, and return them."""
         known = filter(None, map(self._catalog.get, sorted(contents)))
         held = [*self._look((self._holding(one, occasion) for one in known), occasion).values()]
-        self._remove(going := released(held, self.guard))
+        self._remove(going := released(held, occasion.guard or self.guard))
         return [one.content for one in going if self._catalog.get(one.content) is None]
 
     def reasons(self, contents: Iterable[bytes], facts: HostFacts) -> dict[bytes, list[Reason]]:

@@ -23,6 +23,7 @@ from peer.fleet.store.catalog import Catalog, Snapshot
 from peer.fleet.store.changes import Changes
 from peer.fleet.store.consent import CopyGuard
 from peer.fleet.store.disk import DISK, Disk
+from peer.fleet.store.intake import Intake
 from peer.fleet.store.integrity import Integrity
 from peer.fleet.store.inventory import Inventory, StoredContent
 from peer.fleet.store.layout import ContentDirectory, StoreLayout
@@ -31,7 +32,7 @@ from peer.fleet.store.pieces import StoredPieces
 from peer.fleet.store.reasons import HostFacts, latest_of
 from peer.fleet.store.refusal import NoRoom
 from peer.fleet.store.reserve import Reserve, reserve_of
-from peer.fleet.store.room import FOR_ROOM, Collected, Occasion, Room
+from peer.fleet.store.room import Collected, Occasion, Room
 from peer.reading.checked_file import PublishedFile
 from tracker_raft.errors import LocalError, NotFound
 from tracker_raft.protocol.deletion_rules import Pressure, Reason
@@ -74,10 +75,13 @@ class ContentStore:
         inventory = self._inventory = Inventory(layout)
         catalog = self._catalog = Catalog(layout, inventory)
         changes = self._changes = Changes(layout, inventory, catalog)
-        self._room = Room(
-            layout, inventory, catalog, changes, free or disk.free_bytes, self.reserve
-        )
         self._integrity = Integrity(layout, inventory, changes)
+        measure, parts = free or disk.free_bytes, (layout, inventory, catalog, changes)
+        intake = self.intake = Intake(
+            *parts, self._integrity, measure, self.reserve, lambda: self.limit_bytes
+        )
+        """Adds the contents whose bytes the caller brings."""
+        self._room = Room(*parts, lambda top: measure(top) - intake.unwritten_bytes, self.reserve)
         self._arrivals = Arrivals(
             layout, inventory, changes, self._integrity, self._room, self._catalog
         )
@@ -202,6 +206,11 @@ class ContentStore:
                 (found[0] for found in map(self._inventory.manifest, entries) if found), None
             )
 
+    def has(self, content: bytes) -> bool:
+        """Whether a content is listed as stored. This reads none of its files."""
+        with self._reading():
+            return (known := self._catalog.get(content)) is not None and known.whole
+
     def find(self, content: bytes) -> Scanned | None:
         """A stored content, to be served or read; None if it is not here, or not all of it.
 
@@ -307,9 +316,10 @@ class ContentStore:
         occasion = Occasion(Pressure.NEXT_VERSION, HostFacts(standby=giving_way), guard)
         with explained(f"make room in the store {self.directory}"):
             while True:
+                limit = self.limit_bytes and max(self.limit_bytes - self.intake.claimed_bytes, 0)
                 try:
                     return self._arrivals.reserve(
-                        content, manifest, replaces, progress, self.limit_bytes, occasion, inherited
+                        content, manifest, replaces, progress, limit, occasion, inherited
                     )
                 except NoRoom as error:  # here, neither store is locked
                     other, short = self._neighbour, error.short_bytes
@@ -358,6 +368,11 @@ class ContentStore:
             entry.set_pinned(True)
             self._layout.sync_entries([entry])
 
+    def add_name(self, content: bytes, name: str) -> None:
+        """Record a name for a stored or unfinished content. Raises :class:`NotFound`."""
+        with self._changes.of(content):
+            self._entry(content).add_name(name)
+
     def unpin(self, content: bytes) -> None:
         """Let a pinned content be evicted again. Raises :class:`NotFound`."""
         with self._changes.of(content):
@@ -387,11 +402,11 @@ class ContentStore:
                     f"content {content.hex()} is in use and was not removed; try later"
                 )
 
-    def discard(self, contents: Collection[bytes]) -> list[bytes]:
+    def discard(self, contents: Collection[bytes], guard: CopyGuard | None = None) -> list[bytes]:
         """Remove these contents unless they are pinned, placed, in use or refused by the guard.
-        Return those that went."""
+        Return those that went. ``guard`` is asked in place of the store's own."""
         with self._changes.of():
-            return self._room.discard(contents, FOR_ROOM)
+            return self._room.discard(contents, Occasion(guard=guard))
 
     def free_dropped(
         self, contents: Collection[bytes], untagged: Container[str] = ()

@@ -10,7 +10,7 @@ from contextlib import closing
 from functools import partial
 from typing import Final, NamedTuple
 
-from peer.tasks import Pool, Scope
+from peer.tasks import Cancel, Pool, Scope
 from peer.trackers import Trackers
 from peer.transfer.announce.holders import Holders
 from peer.transfer.protocol import messages
@@ -50,25 +50,36 @@ class Dialler(NamedTuple):
     has_local_tracker: Callable[[], bool]
     scope: Scope
 
-    def has_all(self, holder: str, address: str, content: bytes) -> bool:
-        """Ask ``holder`` whether it has the whole content. Raises :class:`P2PError` unless that
-        very peer answers: a later run may have got its port."""
-        cancel = self.scope.cancel
+    def connect(self, other: str, address: str, answer_s: float, cancel: Cancel) -> PeerConnection:
+        """Return a greeted connection to the peer ``other``, on which each answer may take
+        ``answer_s``. Raises :class:`P2PError` unless that very peer answers."""
         if cancel.is_set():
             raise Lost("was not dialled")
         link = PeerConnection.connect(
             Address.parse(address),
-            connect_timeout_s=ANSWER_S,
-            progress_timeout_s=ANSWER_S,
+            connect_timeout_s=answer_s,
+            progress_timeout_s=answer_s,
             progress_bytes_min=1,
             allowed=lambda host, _: not_to_be_dialled(host, named_locally=self.has_local_tracker()),
             cancel=cancel,
         )
-        with closing(link), cancel.waking(link.abort):
-            suffix = "" if self.tls is None else link.identify(self.tls).peer_suffix
-            link.greet(self.peer)
-            if link.peer != holder or not holder.endswith(suffix):
+        try:
+            with cancel.waking(link.abort):
+                suffix = "" if self.tls is None else link.identify(self.tls).peer_suffix
+                link.greet(self.peer)
+            if link.peer != other or not other.endswith(suffix):
                 raise Lost(f"is no longer at {address}")
+        except BaseException:
+            link.close()
+            raise
+        return link
+
+    def has_all(self, holder: str, address: str, content: bytes) -> bool:
+        """Ask ``holder`` whether it has the whole content. Raises :class:`P2PError` unless that
+        very peer answers: a later run may have got its port."""
+        cancel = self.scope.cancel
+        link = self.connect(holder, address, ANSWER_S, cancel)
+        with closing(link), cancel.waking(link.abort):
             if self.tls is not None:
                 if not (ticket := self.tls.tickets.of(content)):
                     return True  # it would answer no question about the content

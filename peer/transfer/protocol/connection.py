@@ -194,7 +194,7 @@ class PeerConnection:
         if not self.was_invited and (reason := allowed(host, port)):
             raise NotDialled(f"cannot be dialled at {Address(host, port)}: {host} {reason}")
 
-    def send(self, data: bytes) -> None:
+    def send(self, data: bytes | memoryview) -> None:
         try:
             self._channel.send(data)
         except BlockingIOError, TimeoutError:

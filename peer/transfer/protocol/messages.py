@@ -36,7 +36,13 @@ from tracker_raft.errors import (
     from_wire,
 )
 from tracker_raft.protocol import wire
-from tracker_raft.protocol.fields import check_bool, check_content, check_int, check_peer
+from tracker_raft.protocol.fields import (
+    check_bool,
+    check_content,
+    check_int,
+    check_name,
+    check_peer,
+)
 from tracker_raft.protocol.operation import Operation
 from tracker_raft.protocol.records import PeerRecord
 from tracker_raft.protocol.swarm import check_token
@@ -296,6 +302,39 @@ class Invited(Operation, frozen=True):
         check_token(self.token)
 
 
+class Keep(Operation, frozen=True):
+    """Asks an instance of the :class:`peer.Store` ``store`` to sync a content, and to keep it at
+    least until this use of the connection ends. Reply: ``{"run": n, "fence": n}``.
+
+    ``data`` is empty, or the manifest, or the manifest and all files. The receiver asks for the
+    rest by earlier replies: ``{"lacks": "manifest"}``, and ``{"lacks": "files", "bytes": n}`` with
+    the numbers of those files, 4 bytes each. The sender answers each with those raw bytes.
+
+    Without a content, it only asks for the reply. With ``pauses``, the receiver frees nothing
+    during this use, unless it needs the room.
+    """
+
+    secret_fields = ("data",)
+
+    op: ClassVar[str] = "keep"
+    store: str
+    content: bytes = b""
+    name: str = ""
+    manifest_bytes: int = 0
+    data: bytes = b""
+    pauses: bool = False
+
+    def __post_init__(self) -> None:
+        check_text("store", self.store, LABEL_BYTES_MAX)
+        if self.content != b"":
+            check_content("content", self.content)
+            check_name(self.name)
+        check_int("manifest_bytes", self.manifest_bytes, 0, MANIFEST_BYTES_MAX)
+        if type(self.data) is not bytes:
+            raise BadRequest(f"data is {type(self.data).__name__}, expected bytes")
+        check_bool("pauses", self.pauses)
+
+
 BY_OPERATION: dict[str, type[Operation]] = {
     cls.op: cls
     for cls in (
@@ -310,6 +349,7 @@ BY_OPERATION: dict[str, type[Operation]] = {
         Cancel,
         ShowTicket,
         Invited,
+        Keep,
     )
 }
 

@@ -9,6 +9,7 @@ connections give an owner no larger share.
 * :mod:`.seeder` is the listening side. Read it first.
 * :mod:`.connection` serves one connection, and :mod:`.interfaces` says what it needs of the seeder.
 * :mod:`.access` decides which contents a peer may get.
+* :mod:`.sender` receives a content that an instance of a store is asked to keep.
 * :mod:`.slots` hands out the slots.
 * :mod:`.send_queue` decides who sends next, and :mod:`.uplink` how many send at a time.
   :mod:`.own_zone` lets the seeder's own zone go first.

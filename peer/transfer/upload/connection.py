@@ -14,6 +14,7 @@ import logging
 import threading
 from collections import deque
 from collections.abc import Mapping, Sequence
+from functools import partial
 from typing import TYPE_CHECKING
 
 from peer.content.pieces import Run, Span, joined
@@ -35,6 +36,7 @@ from peer.transfer.protocol.messages import (
     Have,
     Hello,
     Invited,
+    Keep,
     Pass,
     Release,
     ShowTicket,
@@ -44,6 +46,7 @@ from peer.transfer.swarm.held import PASS_S
 from peer.transfer.swarm.reach import not_to_be_dialled
 from peer.transfer.upload.access import Access
 from peer.transfer.upload.announcements import not_served
+from peer.transfer.upload.sender import ConnectedSender
 from tracker_raft.config import Address
 from tracker_raft.errors import (
     BadRequest,
@@ -150,6 +153,8 @@ class UploadConnection:
         self.released_s: float | None = None
         """The time since which no download of the other peer uses the connection."""
         self._dismissal: Busy | None = None
+        self._holds = contextlib.ExitStack()
+        """What the keeper holds for this use of the connection."""
         self.sent_last: deque[tuple[bytes, Run]] = deque(maxlen=SENT_LAST)
         """The last runs that were sent, for the file monitor."""
 
@@ -177,7 +182,7 @@ class UploadConnection:
             # The answer may be incomplete, so nothing can follow it.
             BOUNDARY.met("serving a peer", error)
         finally:
-            with self._sending:
+            with self._holds, self._sending:
                 self._channel.close()
 
     @property
@@ -369,6 +374,7 @@ class UploadConnection:
             self._access.release()
         self._buffer = self._piece = memoryview(bytearray(0))
         self._base = None
+        self._holds.close()
         self.sent_last.clear()  # a peer that got a wrong piece disconnects instead
         self._host.released(self)
         self.in_crowd = self.is_brief = self.yields = False
@@ -422,6 +428,8 @@ class UploadConnection:
             self._answer_outline(number, operation)
         elif isinstance(operation, Invited):
             self._hand_over(number, operation)
+        elif isinstance(operation, Keep):
+            self._answer_keep(number, operation)
         elif isinstance(operation, Pass):
             self._host.end_turn(self)
 
@@ -479,6 +487,22 @@ class UploadConnection:
             return ()
         record = PeerRecord(self.peer, have.address, False, have.zone)
         return self._host.announcements.exchange(have.content, self, record, here=here)
+
+    def _answer_keep(self, number: int, request: Keep) -> None:
+        is_own = self.principal is None or self.peer.endswith(self.principal.peer_suffix)
+        if (keeper := self._host.keeper) is None or not is_own:
+            raise Forbidden(f"this peer keeps no files for the store {request.store!r}")
+        self._wait_s = FRAME_TIMEOUT_S
+        self._channel.set_timeouts(self._wait_s, self._limits.send_timeout_s)
+        reply = partial(self._reply, number)
+        sender = ConnectedSender(self.peer, self._holds, self._channel, reply)
+        try:
+            reply(keeper(sender, request))
+        except P2PError as error:
+            if not sender.owed_bytes:
+                raise
+            self._refuse(error)  # the rest of the bytes is on its way
+            raise ConnectionAbortedError(str(error)) from error
 
     def _hand_over(self, number: int, invited: Invited) -> None:
         """Give the connection to the download that invited the peer; it sends the requests from now

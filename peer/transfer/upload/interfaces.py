@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from contextlib import AbstractContextManager
+from collections.abc import Callable, Mapping
+from contextlib import AbstractContextManager, ExitStack
 from typing import TYPE_CHECKING, Protocol, TypeVar
 
 from peer.limits import PeerLimits
 from peer.support.throttle import Throttle
 from peer.transfer.protocol.channel import Channel
+from peer.transfer.protocol.messages import Keep
 from peer.transfer.protocol.tls import PeerTls
 from peer.transfer.upload.announcements import Announcements
 from peer.transfer.upload.borrowers import Borrowers
@@ -22,6 +23,28 @@ Connection = TypeVar("Connection", contravariant=True)
 
 TakeIn = Callable[[str, Channel], object]
 """A callback that gets the name of an invited peer, and takes ownership of its connection."""
+
+
+class Sender(Protocol):
+    """The other end of a connection that asks this peer to keep a content."""
+
+    @property
+    def peer(self) -> str:
+        """Its peer id, which belongs to its key."""
+
+    @property
+    def holds(self) -> ExitStack:
+        """What ends with this use of the connection."""
+
+    def ask(self, what: str, count: int, numbers: bytes = b"") -> None:
+        """Ask for ``count`` raw bytes."""
+
+    def receive(self, view: memoryview) -> None:
+        """Fill ``view`` with the next of those bytes. Raises :class:`OSError`."""
+
+
+Keeper = Callable[[Sender, Keep], Mapping[str, object]]
+"""Answers a request to keep a content."""
 
 
 class UploadHost(Protocol[Connection]):
@@ -47,6 +70,8 @@ class UploadHost(Protocol[Connection]):
     def up(self) -> Throttle: ...
     @property
     def on_hello(self) -> Callable[[str], object]: ...
+    @property
+    def keeper(self) -> Keeper | None: ...
     def is_far(self, upload: Connection) -> bool:
         """Return whether the seeder has a zone, and the other side is not in it."""
 

@@ -78,7 +78,7 @@ from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system.syscalls import Waker
 
 if TYPE_CHECKING:
-    from peer.transfer.upload.interfaces import TakeIn
+    from peer.transfer.upload.interfaces import Keeper, TakeIn
 
 ACCEPT_PAUSE_MIN_S, ACCEPT_PAUSE_MAX_S = 0.05, 1.0
 """The first and the longest pause after ``accept`` failed for lack of descriptors or memory. The
@@ -152,6 +152,8 @@ class Seeder:
         disconnects."""
         self.on_hello: Callable[[str], object] = lambda peer: None
         """A callback that gets the name of each peer that connects."""
+        self.keeper: Keeper | None = None
+        """What answers the requests to keep a content. Without it they are refused."""
         self._zone = zone
         self._sent_by_zone = {"same": 0, "other": 0}
         self._counted: dict[UploadConnection, int] = {}

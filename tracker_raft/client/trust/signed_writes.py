@@ -194,10 +194,14 @@ class SignedWrites:
         return read_reply(operation, self._ask(operation, deadline), read)
 
     def _remember(self, published: Publish) -> None:
+        signature = Signature.parse(published.signature)
+        self.expect(published.name, Next(signature.version + 1, signature.time_ms))
+
+    def expect(self, name: str, known: Next) -> None:
+        """Sign the next version of ``name`` for ``known``, without asking the trackers first."""
         if len(self._next) >= NAMES_MAX:
             self._next.clear()
-        signature = Signature.parse(published.signature)
-        self._next[published.name] = Next(signature.version + 1, signature.time_ms)
+        self._next[name] = known
 
     def _new(self, version: int, after_ms: int) -> Signature:
         """Return a signature for ``version`` that has no value yet, dated now and later than

@@ -95,6 +95,7 @@ class AgentClient:
         reports: Sequence[AgentReport] = (),
         codes: Mapping[bytes, str] | None = None,
         run: int = 0,
+        store: str = "",
         deadline_s: Duration | None = None,
     ) -> float:
         """Renew the lease of agent ``peer`` and report its progress. Return the lease's duration in
@@ -105,6 +106,7 @@ class AgentClient:
         get, and replaces the earlier ones. ``run`` is a random number that registers the agent as
         one that reports its copies. That needs cluster version 4. ``codes`` has the
         :class:`FailureCode` of each failed content, and is ignored before cluster version 10.
+        ``store`` names the :class:`peer.Store` whose instance the agent is.
         """
         make = partial(RegisterAgent, run=run) if run else ReportAgent
         operation = make(
@@ -116,6 +118,7 @@ class AgentClient:
             milliseconds("lease_s", lease_s),
             tuple(reports),
             codes=tuple((codes or {}).items()),
+            store=store,
         )
 
         def read(body: dict[str, Any]) -> AgentLease:

@@ -28,6 +28,10 @@ Pushes
   with a base have seen.
 * :mod:`.lineage` says which versions descend from which.
 
+Stores
+------
+:mod:`.stores` has the instances of each :class:`peer.Store`, and publishes their puts.
+
 Retention
 ---------
 * :mod:`.reasons` lists why a copy stays, and :mod:`.overdue` remembers the versions that go when

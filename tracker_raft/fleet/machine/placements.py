@@ -120,7 +120,7 @@ class PlacementTable(TimedPart):
         self._pushed = pushed
         self._namespaces = namespaces
         self._show = show
-        self._agents = AgentTable(limits, digest)
+        self._agents = self.agents = AgentTable(limits, digest)
         self._agents.is_revoked = is_revoked
         self._chosen = ChosenAgents(self._who_may_have, self._rights_stamp)
         sources = registry, pushed, swarm, namespaces, self._agents, self._chosen
@@ -180,7 +180,7 @@ class PlacementTable(TimedPart):
         agent = self._agents.put(said, actor, now_ms)
         if before is not None and not before.has_rights_of(agent):
             self._chosen.leave(agent.peer)  # and choose it again only for what it may have
-        self._chosen.enter(agent.peer, agent.labels)
+        self._chosen.enter(agent.peer, agent.labels, is_apart=bool(agent.store))
         if before is None or before.gone or not before.is_like(agent):
             self.rollouts.table.agent_changed(agent.peer)
         if before is None:
@@ -238,15 +238,25 @@ class PlacementTable(TimedPart):
         self._entry_rights, self.copies.spares.now_ms = self._namespaces.generation, now_ms
         self.rollouts.current.begin_entry(now_ms)
         for peer in self._agents.expire(now_ms, is_bounded=self._features.bounded_entries):
-            self._chosen.leave(peer)
-            self.copies.agent_gone(peer, now_ms)
-            self.rollouts.table.agent_gone(peer)
+            self._agent_gone(peer, now_ms)
         if self._next_end_ms is not None and self._next_end_ms <= now_ms:
             for key, row in sorted(self._rows.items()):
                 if row.ends_ms and row.ends_ms <= now_ms:
                     self._end(key)
             self.rollouts.table.settle()
         self.rollouts.current.expire()
+
+    def _agent_gone(self, peer: str, now_ms: int) -> None:
+        self._chosen.leave(peer)
+        self.copies.agent_gone(peer, now_ms)
+        self.rollouts.table.agent_gone(peer)
+
+    def replace_agent(self, peer: str, now_ms: int) -> None:
+        """End a live agent whose successor has another peer id, so no copy waits for its return."""
+        self._agents.end(peer, now_ms)
+        self._agent_gone(peer, now_ms)
+        for demand in self.copies.demands.of_peer(peer):
+            self.copies.demands.dismiss(demand, peer)
 
     def next_expiry_ms(self, time_ms: int) -> int | None:
         times = [self._agents.next_expiry_ms(), self._next_end_ms]
@@ -793,7 +803,7 @@ class PlacementTable(TimedPart):
 
     def load_agents(self, rows: Iterable[tuple[str, int, int, bool, bytes]]) -> None:
         for agent in self._agents.load(rows):
-            self._chosen.enter(agent.peer, agent.labels)
+            self._chosen.enter(agent.peer, agent.labels, is_apart=bool(agent.store))
 
 
 def _version_of(file: dict[str, Any] | None) -> tuple[int, bytes]:

@@ -339,7 +339,7 @@ class PushTable(TimedPart):
                 None,
             )
         parent *= self._features.lineage and parent < number and history.has(parent)
-        self._publish(name, version if is_new else None, tags, actor, keep, parent, descent)
+        self.publish(name, version if is_new else None, tags, actor, keep, parent, descent)
         self.jobs.committed(name, wanted.job, wanted.content if self._features.job_results else b"")
         for gone in filter(None, map(history.find, wanted.takes_out)):
             self.jobs.taken_out(name, gone.content)
@@ -355,15 +355,15 @@ class PushTable(TimedPart):
             "created": is_new,
         }
 
-    def _publish(
+    def publish(
         self,
         name: str,
         version: Version | None,
         tags: Sequence[Tag],
         actor: Actor | None,
         keep: int | None,
-        parent: int,
-        descent: Descent | None,
+        parent: int = 0,
+        descent: Descent | None = None,
     ) -> None:
         """Add a staged version and move tags, which the caller has checked. Each change has a log
         position of its own. ``keep`` becomes the name's retention when the entry ends."""

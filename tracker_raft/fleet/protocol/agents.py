@@ -12,7 +12,7 @@ from enum import StrEnum
 from functools import lru_cache
 from typing import Final, NamedTuple
 
-from tracker_raft.config import MachineLimits
+from tracker_raft.config import NODE_ID, MachineLimits
 from tracker_raft.errors import BadRequest, Unsupported
 from tracker_raft.fleet.protocol.costs import OF_A_HEARTBEAT
 from tracker_raft.fleet.protocol.failure_codes import Codes, check_codes
@@ -44,6 +44,8 @@ from tracker_raft.versions import SOFTWARE_SINCE, WIDE_LABELS_SINCE
 ZONE_LABEL: Final = "zone"
 """The label that names an agent's zone. Copies spread over zones, and agents without the label form
 one zone."""
+STORE_LABEL: Final = "p2p-cluster/store"
+"""The label that the instances of a :class:`peer.Store` have, with the store's name."""
 REPORTS_MAX: Final = 16
 MESSAGE_BYTES_MAX: Final = 200
 WORKS: Final = 1
@@ -117,6 +119,21 @@ def _check_own_labels(labels: str) -> None:
         raise BadRequest(f"label {HOST_LABEL!r} is set by 'host'")
 
 
+def check_store_word(what: str, value: object) -> str:
+    """Return ``value`` if it can name a store or an instance, or raise :class:`BadRequest`."""
+    if type(value) is not str or not NODE_ID.fullmatch(value):
+        raise BadRequest(
+            f"{what} is {brief(value)}, expected up to 63 of A-Z, a-z, 0-9 and . _ -, beginning "
+            f"with a letter or digit"
+        )
+    return value
+
+
+def store_selector(store: str) -> str:
+    """Return the selector of a store's instances."""
+    return f"{STORE_LABEL}={store}"
+
+
 def check_report(value: object) -> AgentReport:
     if not isinstance(value, tuple) or len(value) != len(AgentReport._fields):
         raise BadRequest(f"a report is {brief(value)}, expected {', '.join(AgentReport._fields)}")
@@ -154,6 +171,9 @@ class ReportAgent(Operation, frozen=True):
     """One report for each content that the agent is fetching or cannot get."""
     codes: Codes = ()
     """The codes of the failures among the reports. They are ignored before cluster version 10."""
+    store: str = ""
+    """The name of the :class:`peer.Store` whose instance this agent is. It then takes only that
+    store's versions. It is ignored before cluster version 12."""
 
     def __post_init__(self) -> None:
         check_peer(self.peer)
@@ -169,6 +189,12 @@ class ReportAgent(Operation, frozen=True):
         for report in self.reports:
             check_report(report)
         check_codes(self.codes, REPORTS_MAX)
+        if self.store != "":
+            check_store_word("store", self.store)
+
+    def check_request(self) -> None:
+        if STORE_LABEL in self.labels and STORE_LABEL in parse_labels(self.labels):
+            raise BadRequest(f"label {STORE_LABEL!r} is only for the instances of a Store")
 
 
 @read("agents", role=READER)

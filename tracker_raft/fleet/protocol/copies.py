@@ -57,7 +57,7 @@ def ready_mark(reference: str, record: FileRecord | None, *, fetch_only: bool = 
     return blake2b(msgpack.packb(fields), digest_size=READY_MARK_BYTES).digest()
 
 
-def _check_contents(what: str, value: object) -> None:
+def check_contents(what: str, value: object) -> None:
     if not isinstance(value, tuple) or len(value) > CONTENTS_MAX:
         raise BadRequest(f"{what} is {brief(value)}, expected {CONTENTS_MAX} content ids at most")
     for content in value:
@@ -122,8 +122,8 @@ class ReportCopies(Operation, frozen=True):
     def __post_init__(self) -> None:
         check_peer(self.peer)
         check_int("revision", self.revision, 0, INTEGER_MAX)
-        _check_contents("held", self.held)
-        _check_contents("lost", self.lost)
+        check_contents("held", self.held)
+        check_contents("lost", self.lost)
         check_bool("can_check", self.can_check)
         if not isinstance(self.checked, tuple) or len(self.checked) > CONTENTS_MAX:
             raise BadRequest(f"checked is {brief(self.checked)}, expected up to {CONTENTS_MAX}")
@@ -188,7 +188,7 @@ class ReleaseCopies(Operation, frozen=True):
 
     def __post_init__(self) -> None:
         check_peer(self.peer)
-        _check_contents("contents", self.contents)
+        check_contents("contents", self.contents)
         _check_purpose(self.room_for, self.last_resort)
         check_bool("only_duplicates", self.only_duplicates)
 
@@ -208,7 +208,7 @@ class ReadRanks(Operation, frozen=True):
 
     def __post_init__(self) -> None:
         check_peer(self.peer)
-        _check_contents("contents", self.contents)
+        check_contents("contents", self.contents)
         _check_purpose(self.room_for, last_resort=False)
 
 
@@ -245,7 +245,7 @@ class ReadReasons(Operation, frozen=True):
 
     def __post_init__(self) -> None:
         check_peer(self.agent)
-        _check_contents("contents", self.contents)
+        check_contents("contents", self.contents)
 
 
 @read("inherited", role=READER)

@@ -56,7 +56,7 @@ def _check_wish(name: str, tags: object, copies: int, on: str, apart: str, or_fe
     KeepVersion(name, copies, on, apart, or_fewer)
 
 
-def _check_keep(keep: object) -> None:
+def check_keep(keep: object) -> None:
     if keep is not None:
         check_int("keep", keep, 0, OWN_KEPT_MAX)
 
@@ -177,7 +177,7 @@ class Stage(Operation, frozen=True):
         _check_job(self.job)
         check_int("existing", self.existing, 0, VERSION_MAX)
         check_bool("without_copies", self.without_copies)
-        _check_keep(self.keep)
+        check_keep(self.keep)
         inherited_runs(self.inherited)
         if self.base != b"":
             check_content("base", self.base)
@@ -285,7 +285,7 @@ class CommitStage(Operation, frozen=True):
         _check_job(self.job)
         check_int("parent", self.parent, 0, VERSION_MAX)
         check_bool("without_copies", self.without_copies)
-        _check_keep(self.keep)
+        check_keep(self.keep)
         check_int("expected", self.expected, 0, INTEGER_MAX)
         if self.expects != "" and split_reference(self.expects)[0] != self.name:
             raise BadRequest(f"expects is {brief(self.expects)}, expected the name or a tag of it")

@@ -148,6 +148,16 @@ class SwarmTable(TimedPart):
             self._promote(lease, wanted.content)
         return {"lease_ms": lease.ttl_ms}
 
+    def add_whole(self, peer: str, content: bytes) -> None:
+        """List a peer as a seeder before it says so itself, if it has a lease with room."""
+        if (lease := self._leases.get(peer)) is None:
+            return
+        if content not in lease.contents:
+            if len(lease.contents) < self._limits.contents_per_lease_max:
+                self._add(lease, content, True)
+        elif not lease.contents[content]:
+            self._promote(lease, content)
+
     def require_lease(self, peer: str, now_ms: int) -> None:
         """Raise :class:`NotFound` unless ``peer`` has a lease that has not expired."""
         lease = self._leases.get(peer)

@@ -154,6 +154,7 @@ class ChosenAgents:
         self._groups: dict[str, _Group] = {}
         self._labels: dict[str, Mapping[str, str]] = {}
         """The labels of each live agent, by peer id."""
+        self._apart: set[str] = set()
         self.numbers: dict[str, int] = {}
         """The rendezvous hash of each live agent. Other classes only read it."""
         self._stale: dict[PlacementKey, None] = {}
@@ -182,6 +183,8 @@ class ChosenAgents:
         if group is None:
             group = self._groups[on] = _Group(parse_labels(on))
             group.agents = {**self.numbers}
+            for peer in self._apart:
+                del group.agents[peer]
             for label, value in group.selector.items():
                 agents, labels = group.agents.items(), self._labels
                 group.agents = {peer: n for peer, n in agents if labels[peer].get(label) == value}
@@ -198,14 +201,17 @@ class ChosenAgents:
         if not group.some and not group.whole and not group.watched:
             del self._groups[key[1]]
 
-    def enter(self, peer: str, labels: Mapping[str, str]) -> None:
-        """Add a live agent, or update its labels."""
-        if self._labels.get(peer) == labels:
+    def enter(self, peer: str, labels: Mapping[str, str], *, is_apart: bool = False) -> None:
+        """Add a live agent, or update its labels. No selector matches one that ``is_apart``."""
+        if self._labels.get(peer) == labels and is_apart == (peer in self._apart):
             return
         self.leave(peer)
         self._labels[peer] = labels
         self.affected[peer] = None
         self.numbers[peer] = number = number_of(peer)
+        if is_apart:
+            self._apart.add(peer)
+            return
         for group in self._groups.values():
             if not _match(group, labels):
                 continue
@@ -227,6 +233,7 @@ class ChosenAgents:
         if self._labels.pop(peer, None) is None:
             return
         del self.numbers[peer]
+        self._apart.discard(peer)
         self.affected[peer] = None
         for group in self._groups.values():
             number = group.agents.pop(peer, None)

@@ -26,6 +26,7 @@ from tracker_raft.errors import LimitReached, NotFound
 from tracker_raft.fleet.machine.agents.rendezvous import number_of
 from tracker_raft.fleet.protocol.agents import (
     HOST_LABEL,
+    STORE_LABEL,
     ZONE_LABEL,
     AgentReport,
     AgentState,
@@ -56,12 +57,14 @@ class About(NamedTuple):
     """The identity that the agent runs under, or None in a cluster without identity."""
     codes: Codes = ()
     """The codes of the failed fetches. The stored form lacks this field if it is empty."""
+    store: str = ""
+    """The store whose instance the agent is. The stored form lacks this field if it is empty."""
 
     @classmethod
     def of(cls, said: ReportAgent, actor: Actor | None) -> About:
         reports = tuple(AgentReport(*one) for one in said.reports)
         stored, limit = said.store_bytes, said.store_limit_bytes
-        return cls(said.host, said.labels, stored, limit, reports, actor, said.codes)
+        return cls(said.host, said.labels, stored, limit, reports, actor, said.codes, said.store)
 
     @classmethod
     def unpack(cls, packed: bytes) -> About:
@@ -72,7 +75,7 @@ class About(NamedTuple):
         )
 
     def packed(self) -> bytes:
-        data: bytes = msgpack.packb(self if self.codes else self[:-1])
+        data: bytes = msgpack.packb(self if self.store else self[: -1 if self.codes else -2])
         return data
 
 
@@ -96,8 +99,14 @@ class AgentRow:
 
     @cached_property
     def labels(self) -> dict[str, str]:
-        """The agent's labels, including the implicit one for its host name."""
-        return {HOST_LABEL: self.about.host, **parse_labels(self.about.labels)}
+        """The agent's labels, including the implicit ones for its host name and its store."""
+        store = {STORE_LABEL: self.store} if self.store else {}
+        return {HOST_LABEL: self.about.host, **parse_labels(self.about.labels), **store}
+
+    @property
+    def store(self) -> str:
+        """The store whose instance this agent is, or "". No placement or push selects it then."""
+        return self.about.store
 
     @cached_property
     def number(self) -> int:
@@ -133,7 +142,8 @@ class AgentRow:
     def is_like(self, other: AgentRow) -> bool:
         """Return whether both agents have the same labels and rights, and so qualify for the same
         copies."""
-        return self.labels == other.labels and self.has_rights_of(other)
+        is_same = (self.labels, self.store) == (other.labels, other.store)
+        return is_same and self.has_rights_of(other)
 
     def repeats(self, said: ReportAgent, actor: Actor | None) -> bool:
         """Return whether the report ``said`` only repeats what this row already holds."""
@@ -202,7 +212,7 @@ class AgentTable:
             self._make_room(said.peer, actor)
         packed, before = About.of(said, actor).packed(), self.get(said.peer)
         agent = AgentRow(said.peer, said.lease_ms, now_ms + said.lease_ms, False, packed)
-        if before is not None and before.about[:2] == (said.host, said.labels):
+        if before and (*before.about[:2], before.store) == (said.host, said.labels, said.store):
             agent.__dict__.update(labels=before.labels)
         self._put(agent)
         return agent
@@ -244,6 +254,11 @@ class AgentTable:
                 self._put(AgentRow(agent.peer, agent.ttl_ms, agent.expires_ms, True, agent.packed))
                 ended.append(agent.peer)
         return ended
+
+    def end(self, peer: str, now_ms: int) -> None:
+        """End the lease of a live agent now."""
+        agent = self._agents[peer]
+        self._put(AgentRow(peer, agent.ttl_ms, now_ms, True, agent.packed))
 
     def drain(self, host: str, *, undo: bool) -> list[AgentRow]:
         """Start or undo the drain of ``host``, a host name or peer id, and return its agents.
@@ -439,7 +454,9 @@ def _check_drain(host: str) -> None:
 def _check_agent(peer: str, ttl_ms: int, expires_ms: int, gone: bool, packed: bytes) -> None:
     about = About.unpack(packed)
     store = about.store_bytes, about.store_limit_bytes
-    ReportAgent(peer, about.host, about.labels, *store, ttl_ms, about.reports, codes=about.codes)
+    ReportAgent(
+        peer, about.host, about.labels, *store, ttl_ms, about.reports, about.codes, about.store
+    )
     if about.actor is not None:
         check_actor(tuple(about.actor))
     row_checks.numbers(expires_ms)

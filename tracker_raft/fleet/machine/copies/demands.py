@@ -32,6 +32,7 @@ from tracker_raft.versions import Features
 KEPT: Final = "*"
 """The stand-in for a selector in the key of a kept version, (``NAME@vN``, ``KEPT``). It is not a
 valid selector."""
+UNCHOSEN_MIN: Final = 10_000
 
 
 OnPlaced = Callable[[str, Collection[str], Collection[str]], None]
@@ -122,6 +123,8 @@ class DemandTable:
         self.missing: SortedSet[str] = SortedSet()
         """Kept versions with too few copies."""
         self.kept = 0
+        self.kept_on: Counter[str] = Counter()
+        """The number of kept versions with each selector."""
         self.kept_bytes: Counter[str] = Counter()
         """The total size of the kept versions that each agent is chosen for."""
         self.leaving_bytes: Counter[str] = Counter()
@@ -144,6 +147,34 @@ class DemandTable:
         self._by_content: dict[bytes, dict[PlacementKey, None]] = {}
         self._by_name: dict[str, dict[PlacementKey, None]] = {}
         """The keys of the demands for each name, without its version or tag."""
+        self._unchosen: dict[str, SortedSet[bytes]] = {}
+        """A cache for :meth:`unchosen`, which has all that it yields and some more."""
+
+    def kept_by(self, peer: str) -> Iterator[Demand]:
+        """The kept versions that an agent is chosen for, in no order."""
+        return map(self.all.__getitem__, self._by_peer.get(peer, ()))
+
+    def unchosen(self, peer: str, after: bytes) -> Iterator[bytes]:
+        """Yield the contents after ``after`` that an agent holds without being chosen for them, in
+        order. Only the first call for an agent looks at all its copies."""
+        if (maybe := self._unchosen.get(peer)) is None:
+            maybe = self._unchosen[peer] = SortedSet(self._holders.contents(peer))
+        while (content := next(maybe.irange(after, inclusive=(False, True)), None)) is not None:
+            demands = (self.all[key] for key in self._by_content.get(content, ()))
+            if peer not in self._holders.of(content) or any(peer in o.chosen for o in demands):
+                maybe.remove(content)
+            else:
+                yield content
+            after = content
+
+    def forget_unchosen(self, peer: str) -> None:
+        self._unchosen.pop(peer, None)
+
+    def _doubt(self, peer: str, content: bytes) -> None:
+        if (maybe := self._unchosen.get(peer)) is not None:
+            maybe.add(content)
+            if len(maybe) > 2 * self.kept + UNCHOSEN_MIN:  # the agent asks another tracker now
+                self.forget_unchosen(peer)
 
     def of_peer(self, peer: str) -> list[Demand]:
         return self._found([*self._by_peer.get(peer, ()), *self.placed_on(peer)])
@@ -199,6 +230,7 @@ class DemandTable:
         self._by_name.setdefault(split_reference(demand.name)[0], {})[demand.key] = None
         if demand.is_kept:
             self.kept += 1
+            self.kept_on[demand.on] += 1
             self._digest.add("kept", *demand.row)
         demand.content, demand.size = self.resolve(demand.name, staged=demand.is_kept)
         demand.is_staged = demand.is_kept and self._registry.is_staged(demand.name)
@@ -241,6 +273,7 @@ class DemandTable:
         self._placements.pop(key, None)
         if demand.is_kept:
             self.kept -= 1
+            self.kept_on -= {demand.on: 1}
             self.missing.discard(demand.name)
             self._digest.remove("kept", *demand.row)
 
@@ -296,6 +329,7 @@ class DemandTable:
         self.kept_bytes[peer] -= demand.size
         if peer not in self._by_peer:
             del self.kept_bytes[peer]
+        self._doubt(peer, demand.content)
         self._wake(peer)
         self.on_dismissed(demand, peer)
 
@@ -317,6 +351,7 @@ class DemandTable:
     def set_held(self, peer: str, content: bytes, *, held: bool) -> None:
         """Record that an agent now holds a content, or no longer does."""
         (self._holders.add if held else self._holders.remove)(peer, content)
+        self._doubt(peer, content)
         self.recount(peer, content)
 
     def recount(self, peer: str, content: bytes) -> bool:

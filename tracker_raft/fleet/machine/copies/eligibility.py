@@ -11,7 +11,7 @@ from typing import Final
 from tracker_raft.fleet.machine.agents.holders import HolderTable
 from tracker_raft.fleet.machine.agents.table import AgentRow, AgentTable
 from tracker_raft.fleet.machine.copies.demands import Demand, DemandTable
-from tracker_raft.fleet.protocol.agents import parse_labels
+from tracker_raft.fleet.protocol.agents import STORE_LABEL, parse_labels
 from tracker_raft.machine.access.namespaces import NamespaceTable
 from tracker_raft.machine.swarm.swarm_table import SwarmTable
 
@@ -46,6 +46,7 @@ class Eligibility:
         selector, sees = parse_labels(demand.on).items(), self._namespaces.readers(demand.name)
         return lambda agent: (
             selector <= agent.labels.items()
+            and (not agent.store or (demand.is_kept and (STORE_LABEL, agent.store) in selector))
             and not self._agents.is_draining(agent)
             and (sees is None or sees(agent.about.actor))
             and (not demand.is_kept or self._holders.get(agent.peer) is not None)

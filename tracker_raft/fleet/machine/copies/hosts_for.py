@@ -29,7 +29,8 @@ class HostsFor:
     def require(self, wanted: CheckPush) -> list[str]:
         """Return the agents that may take the pushed version, in no order. Raises
         :class:`TooFewHosts`."""
-        able, causes = [one for one in self._agents.rows() if not one.gone], list[str]()
+        able = [one for one in self._agents.rows() if not (one.gone or one.store)]
+        causes = list[str]()
         for is_unfit, cause, cure in self._tests(wanted):
             if unfit := {one.peer: one.about.host for one in filter(is_unfit, able)}:
                 able = [one for one in able if one.peer not in unfit]

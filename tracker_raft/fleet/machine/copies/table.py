@@ -78,6 +78,7 @@ class CopyTable:
         self.holders = state.holders
         self.demands = state.demands
         self.failures = state.failures
+        self.eligibility = state.eligibility
         self.hosts_for = HostsFor(agents, self.holders, namespaces)
         self._features = features
         self._current, self._rules4 = CurrentRules(state), LegacyRules(state)
@@ -162,9 +163,13 @@ class CopyTable:
     def ask_for_reports(self, now_ms: int) -> None:
         """Make every agent report its copies again, with the fields of a new cluster version."""
         for peer in sorted(one.peer for one in self._agents.rows()):
-            if (holder := self.holders.get(peer)) is not None:
-                self.holders.revise(holder, now_ms)
-                self._state.wake(peer)
+            self.ask_for_report(peer, now_ms)
+
+    def ask_for_report(self, peer: str, now_ms: int) -> None:
+        """Make an agent compare all its copies with those that count."""
+        if (holder := self.holders.get(peer)) is not None:
+            self.holders.revise(holder, now_ms)
+            self._state.wake(peer)
 
     def agent_reported(self, before: AgentRow | None, agent: AgentRow, now_ms: int) -> None:
         if before is None or before.gone or not before.is_like(agent):
@@ -198,6 +203,7 @@ class CopyTable:
         self.failures.replace(peer, ())
         self._state.pressure.end(peer)
         self.checks.set_able(peer, is_able=False)
+        self.demands.forget_unchosen(peer)
         for content in self.holders.remove_all(peer):
             self.demands.recount(peer, content)
 
@@ -229,10 +235,12 @@ class CopyTable:
         self.follow_names(now_ms)
         for content in said.lost:
             self.demands.set_held(peer, content, held=False)
-        refused = list[bytes]()
+        refused, agent = list[bytes](), self._agents.get(peer)
+        is_instance = agent is not None and bool(agent.store)  # it frees only what it has reported
         for content in said.held:
             has_room = not self.holders.is_full(peer) or peer in self.holders.of(content)
-            if has_room or any(peer in one.chosen for one in self.demands.of_content(content)):
+            demands = self.demands.of_content(content)
+            if has_room or is_instance or any(peer in one.chosen for one in demands):
                 self.demands.set_held(peer, content, held=True)
             else:
                 refused.append(content)
@@ -367,6 +375,15 @@ class CopyTable:
         others = sum(peer != apart and bool(self._agents.live(peer)) for peer in chosen)
         if wanted.or_fewer and others < copies:
             self.demands.put(Demand(key, on, copies, max(others, 1), apart))
+
+    def adopt(self, demand: Demand, content: bytes, peers: list[str], now_ms: int) -> None:
+        """Store the demand of a new version that ``peers`` have synced and serve. Their copies
+        count before they report them, so they get no assignment."""
+        self.follow_names(now_ms)
+        for peer in peers:
+            self._state.swarm.add_whole(peer, content)
+            self.demands.set_held(peer, content, held=True)
+        self.demands.choose(self.demands.put(demand), peers)
 
     def asked(self, versioned: str) -> Kept | None:
         """Return the copies that are requested for a version, or None if it is not kept."""

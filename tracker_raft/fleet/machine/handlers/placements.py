@@ -70,6 +70,8 @@ def unplace(op: EndPlacement, tables: Tables, call: Call) -> Reply:
 
 @handler
 def report_agent(op: ReportAgent, tables: Tables, call: Call) -> Reply:
+    if op.store:
+        tables.stores.admit(op, call.actor)
     return tables.placements.report(op, call.actor, call.time_ms)
 
 
@@ -143,7 +145,7 @@ def proof(op: ReadProof, tables: Tables, call: Call) -> Reply:
 
 @handler
 def register_agent(op: RegisterAgent, tables: Tables, call: Call) -> Reply:
-    return tables.placements.report(op, call.actor, call.time_ms)
+    return report_agent(op, tables, call)
 
 
 @handler

@@ -50,6 +50,8 @@ def unknown_fields(op: str, features: Features) -> Iterator[str]:
         yield from ("presence", "programs", "left")
     if not features.soaks:
         yield "soak_ms"
+    if op in ("report_agent", "register_agent") and not features.stores:
+        yield "store"
 
 
 def refuse_values(operation: Operation, features: Features) -> None:

@@ -172,7 +172,7 @@ class Members:
 
 
 def _selects(on: str, agent: AgentRow) -> bool:
-    return not on or selector_of(on).items() <= agent.labels.items()
+    return not agent.store and (not on or selector_of(on).items() <= agent.labels.items())
 
 
 def _check_preheat(name: str, on: str, value: int) -> None:

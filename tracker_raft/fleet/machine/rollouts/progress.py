@@ -92,7 +92,7 @@ class AgentProgress:
         selector = parse_labels(on)
         for agent in self._agents.gone():
             has_left = self.has_left(agent.peer, agent.about.host)
-            if selector.items() <= agent.labels.items() and not has_left:
+            if selector.items() <= agent.labels.items() and not (has_left or agent.store):
                 yield agent.peer
 
     def divide(self, peers: Iterable[str], due: DueVersion) -> tuple[list[str], list[str]]:
