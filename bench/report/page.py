@@ -15,6 +15,7 @@ OCTAVES = 5
 """The plot reaches from 1/32 to 32."""
 GROUPS = {
     "Trackers": ("failed-leader", "hanging-disk", "writes", "idle"),
+    "A store inside a service": ("store", "store-20000"),
     "One download": ("large-file", "small-file", "many-files", "capped-flows", "far-seeder"),
     "CPU time and memory": ("cpu", "lock", "lock-shard", "memory"),
     "Edits in a shared folder": ("edit", "edit-100000", "edit-large", "edit-update"),

@@ -17,6 +17,7 @@ Rules
 from __future__ import annotations
 
 import logging
+from collections import deque
 from collections.abc import Collection, Mapping, Set
 from typing import Final, NamedTuple
 
@@ -43,6 +44,7 @@ GAP_S: Final = 0.05
 """A change waits this long, so that several changes share one report."""
 GATHER_S: Final = 1.0
 """While more is about to change, a report that loses no copy waits up to this long."""
+EARLIER_MAX: Final = 64
 UNLISTED_S: Final = 30.0
 """A content has failed if its swarm does not list this host for this long."""
 UNLISTED: Final = "the files are here, but the trackers do not list this host as a seeder"
@@ -61,7 +63,7 @@ class _Offer(NamedTuple):
 
 class CopyReports:
     """A loop in ``scope`` that reports this host's copies and ready names to the trackers. Any
-    thread may call its methods."""
+    thread may call its methods. While no content is awaited, a new copy waits ``idle_gap_s``."""
 
     def __init__(
         self,
@@ -72,7 +74,9 @@ class CopyReports:
         transfers: Transfers,
         serving: StoreServing,
         wakeups: Wakeups,
+        idle_gap_s: float = GAP_S,
     ) -> None:
+        self._idle_gap_s = idle_gap_s
         self._peer, self._store = peer, store
         self._agent_calls = AgentClient(trackers)
         self._transfers, self._serving, self._wakeups = transfers, serving, wakeups
@@ -84,6 +88,8 @@ class CopyReports:
         this agent is not registered."""
         self._revision: int | None = None
         """The counted copies have this revision. If it is None, the loop must ask the trackers."""
+        self._earlier = deque[int](maxlen=EARLIER_MAX)
+        """The revisions that this agent's own reports have replaced. Assignments may be late."""
         self._said: tuple[int, bytes] | None = None
         """The store's free bytes and the marks of the ready names, as last reported to the
         trackers."""
@@ -137,15 +143,19 @@ class CopyReports:
         reconciler when the result changes."""
         return dict.fromkeys(self._refused, TOO_MANY) | dict.fromkeys(self._long_unlisted, UNLISTED)
 
+    @property
+    def _gap_s(self) -> float:
+        return GAP_S if self._offer.awaited else self._idle_gap_s
+
     def _step(self, now_s: float) -> float | None:
-        self._wakeups.gains.delay_s = GAP_S
+        self._wakeups.gains.delay_s = self._gap_s
         if not (seen := self._seen):
             return None
-        if seen not in (self._handled, self._revision):
+        if seen not in (self._handled, self._revision, *self._earlier):
             self._revision = None
         self._handled = seen
         try:
-            return GAP_S if self._report(now_s) else self._pause_s(now_s)
+            return self._gap_s if self._report(now_s) else self._pause_s(now_s)
         except Conflict:
             return GAP_S
         except NotFound:  # the heartbeat registers it again
@@ -159,7 +169,7 @@ class CopyReports:
         pause_s = (self._send_at_s or self._measure_at_s) - now_s
         if self._unlisted_s:
             pause_s = min(pause_s, LOOK_S, now_s - max(self._unlisted_s.values()))
-        return max(pause_s, GAP_S)
+        return max(pause_s, self._gap_s)
 
     def _report(self, now_s: float) -> bool:
         """Send one report if one is due. Return whether the counted copies have changed, because
@@ -195,6 +205,7 @@ class CopyReports:
         self._revision, refused = self._agent_calls.report_copies(
             self._peer, revision, added, lost, room, ready, checked=checked, deadline_s=CALL_S
         )
+        self._earlier.append(revision)
         self._said, self._checked, self._sent_s = (room, ready), frozenset(checked), now_s
         refused_now = refused if lost else refused | (self._refused & held).difference(added)
         if refused_now != self._refused:

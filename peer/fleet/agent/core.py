@@ -10,9 +10,10 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Mapping
 from contextlib import suppress
+from typing import Final
 
 from peer.fleet.agent.assignments import AssignmentWatch
-from peer.fleet.agent.copy_reports import CopyReports
+from peer.fleet.agent.copy_reports import GAP_S, CopyReports
 from peer.fleet.agent.courses import Courses
 from peer.fleet.agent.fetches import Fetches
 from peer.fleet.agent.guard import FORMER_S, RefusingGuard, TrackerGuard, forget_former, note_holder
@@ -34,6 +35,9 @@ from peer.fleet.store.watch import StoreWatch
 from peer.tasks import Scope
 from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.errors import LocalError, P2PError
+
+PUT_GAP_S: Final = 0.5
+"""The copies of puts count before they are reported, so many can share a report."""
 
 _log = logging.getLogger(__name__)
 
@@ -70,6 +74,7 @@ class AgentCore:
         instance_of: str = "",
     ) -> None:
         self._witnesses = witnesses
+        self._gap_s = PUT_GAP_S if instance_of else GAP_S
         self.journal, self._commands = Journal(store.directory, store.disk), commands
         note_holder(store.directory, peer_id, store.disk)
         guard: TrackerGuard | RefusingGuard = TrackerGuard(store.directory, trackers, store.disk)
@@ -109,7 +114,9 @@ class AgentCore:
         scope, store, trackers, heartbeat = self._scope, self._store, self._trackers, self.heartbeat
         transfers, serving = self._transfers, self.serving
         paths, wakeups = self._paths, self.wakeups
-        copies = CopyReports(scope, self._peer, store, trackers, transfers, serving, wakeups)
+        copies = CopyReports(
+            scope, self._peer, store, trackers, transfers, serving, wakeups, self._gap_s
+        )
         journal, commands, on_event = self.journal, self._commands, self._on_event
         steps = SwitchSteps(
             scope,

@@ -22,7 +22,7 @@ from tracker_raft.support.system.cancel import Cancel
 
 ANSWER_S: Final = 2.5
 """An instance that is silent for this long is late, so another one is asked too."""
-IDLE_MAX: Final = 8
+IDLE_MAX: Final = 16
 """The most idle connections to one instance."""
 
 

@@ -6,7 +6,7 @@ import logging
 import os
 import threading
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, closing, contextmanager, suppress
 from functools import partial
 from pathlib import Path
 from typing import Final
@@ -60,6 +60,8 @@ RESERVE_BYTES_MAX: Final = 1 << 30
 TRANSFERS_MAX: Final = 32
 """The most puts of one instance that transfer at once. Further ones wait."""
 THREADS_MAX: Final = 512
+TRUST_S: Final = 0.1
+"""No other process is meant to change the directory, so not each read looks for that."""
 LAST_CALL_S: Final = 1.0
 OPENING_S: Final = 0.1
 
@@ -143,7 +145,7 @@ class Instance:
             core.heartbeat.on_renewed = running.lease.renewed
             ends.callback(Upkeep(store, scope).close)
             store.watch_removals(lambda _: service.close_idle_files())
-            self.names = Names(self.client, store, parts.host.cluster)
+            self.names = ends.enter_context(closing(Names(self.client, store)))
             self.sweeper = Sweeper(store, member, service.is_downloaded, self.names.forget)
             self.keeper = Keeper(store, core.serving, member, self.sweeper)
             running.seeder.keeper = self.keeper.answer
@@ -286,7 +288,7 @@ def _opened(directory: Path, limit_bytes: int | None, reserve: Reserve | None) -
         with explained(f"measure the disk of {directory}"):
             share = int(DISK.total_bytes(directory) * RESERVE_SHARE)
         reserve = Reserve(size_bytes=min(share, RESERVE_BYTES_MAX))
-    store = ContentStore(directory, limit_bytes=limit_bytes, reserve=reserve)
+    store = ContentStore(directory, limit_bytes=limit_bytes, reserve=reserve, trust_s=TRUST_S)
     with suppress(LocalError):  # it can still be read
         store.intake.recover()
     return store

@@ -24,7 +24,7 @@ from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.errors import LocalError, NotFound
 from tracker_raft.fleet.protocol.copies import CONTENTS_MAX
 from tracker_raft.fleet.protocol.stores import FreeCopies, OpenInstance, ReadLeftovers
-from tracker_raft.protocol.operation import Operation
+from tracker_raft.protocol.operation import Level, Operation
 
 FENCE_S: Final = 1.0
 """How long a confirmation waits for the fence that a running request will bring."""
@@ -33,10 +33,14 @@ _log = logging.getLogger(__name__)
 
 
 def ask[T](
-    client: TrackerClient, operation: Operation, kind: type[T], deadline_s: float | None
+    client: TrackerClient,
+    operation: Operation,
+    kind: type[T],
+    deadline_s: float | None,
+    level: Level | None = None,
 ) -> T:
     """Run an operation, and return its reply as a ``kind``."""
-    reply = client.call(operation, deadline_s=deadline_s)
+    reply = client.call(operation, deadline_s=deadline_s, level=level)
     return read_reply(operation, reply, lambda body: convert(body, kind))
 
 

@@ -7,12 +7,16 @@ the disk in batches, so that no read or put waits for that.
 from __future__ import annotations
 
 import logging
+import sqlite3
 import threading
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from functools import partial
+from typing import Final
+
+import msgpack
 
 from peer.files.missing import NoSuchVersion
-from peer.fleet.store.inventory import StoredContent
-from peer.fleet.store.local.bindings import Bindings
 from peer.fleet.store.store import ContentStore
 from peer.transfer.protocol.replies import checked_record
 from tracker_raft.client.tracker_client import TrackerClient
@@ -21,17 +25,28 @@ from tracker_raft.errors import LocalError, NotFound, Unavailable
 from tracker_raft.protocol.fields import split_reference
 from tracker_raft.protocol.records import FileRecord
 
+FILE_NAME: Final = "answers.sqlite"
+UNSAVED_MAX: Final = 100_000
+_SCHEMA: Final = """
+    PRAGMA auto_vacuum = FULL;
+    CREATE TABLE IF NOT EXISTS answers (name, reference, content, record, UNIQUE (name, reference));
+    CREATE INDEX IF NOT EXISTS by_content ON answers (content);
+"""
+_FIND: Final = "SELECT record FROM answers WHERE name = ? AND reference = ?"
+_PUT: Final = "INSERT OR REPLACE INTO answers VALUES (?, ?, ?, ?)"
+_END: Final = "DELETE FROM answers WHERE name = ? AND (reference = ? OR ?)"
+_FORGET: Final = "DELETE FROM answers WHERE content = ?"
+
 _log = logging.getLogger(__name__)
 
 
 class Names:
-    """Resolves references for any thread. ``cluster`` returns the ids of the cluster."""
+    """Resolves references for any thread, until :meth:`close`."""
 
-    def __init__(
-        self, client: TrackerClient, store: ContentStore, cluster: Callable[[], list[str]]
-    ) -> None:
-        self._client, self._store, self._cluster = client, store, cluster
-        own, self._saved = client.identity, Bindings(store.directory, store.disk)
+    def __init__(self, client: TrackerClient, store: ContentStore) -> None:
+        self._client, self._store, own = client, store, client.identity
+        self._path, self._has_table = store.directory / FILE_NAME, False
+        self._db: sqlite3.Connection | None = None
         self._verification = Verification(own, None, client.publisher_lists) if own else None
         self._lock = threading.RLock()
         self._unsaved: dict[str, FileRecord | None] = {}
@@ -56,13 +71,17 @@ class Names:
         """Remember what ``reference`` means now."""
         self._unsaved.pop(reference, None)
         self._unsaved[reference] = record
+        if len(self._unsaved) > UNSAVED_MAX:  # the disk takes none
+            self._unsaved = {}
 
     def last_known(self, reference: str) -> FileRecord:
         """Return the last answer for ``reference``. Raises :class:`Unavailable`."""
-        split_reference(reference)
+        name, row = split_reference(reference)[0], None
         self.save()
-        found = self._saved.newest(reference, self._cluster())
-        if (record := self._unsaved.get(reference, found and found.record)) is None:
+        with self._lock, suppress(sqlite3.Error):
+            row = self._open().execute(_FIND, (name, reference)).fetchone()
+        saved = row and FileRecord.from_wire(msgpack.unpackb(row[0], use_list=False))
+        if (record := self._unsaved.get(reference, saved)) is None:
             raise Unavailable(
                 f"this instance has no version of {reference!r} that it has put or read before, "
                 f"and offline it asks no tracker. Read it once without offline=True"
@@ -72,22 +91,51 @@ class Names:
     def save(self) -> None:
         """Write the new answers. Only those whose files are here take room."""
         with self._lock:
-            for reference, record in self._unsaved.copy().items():
-                try:
-                    if record is not None and self._store.has(record.content):
-                        self._saved.remember(reference, record, self._cluster())
-                    else:
-                        is_gone = record is None and "@" not in reference
-                        self._saved.end(reference, self._cluster(), whole_name=is_gone)
-                except LocalError as error:
-                    _log.info("%s", error)
-                if self._unsaved.get(reference) is record:
-                    self._unsaved.pop(reference, None)
+            if (answers := self._unsaved.copy()) and self._write(partial(self._store_all, answers)):
+                for reference, record in answers.items():
+                    if self._unsaved.get(reference) is record:
+                        self._unsaved.pop(reference, None)
 
-    def forget(self, freed: Sequence[StoredContent]) -> None:
+    def _store_all(self, answers: Mapping[str, FileRecord | None], db: sqlite3.Connection) -> None:
+        for reference, record in answers.items():
+            name = reference.partition("@")[0]
+            if record is not None and self._store.has(record.content):
+                packed, content = msgpack.packb(record.to_wire()), bytes(record.content)
+                db.executemany(
+                    _PUT, [(name, o, content, packed) for o in (reference, record.versioned)]
+                )
+            else:
+                db.execute(_END, (name, reference, record is None and reference == name))
+
+    def forget(self, contents: Sequence[bytes]) -> None:
         """Forget the answers that lead to these contents."""
-        names = {name for one in freed for name in one.names if not name.startswith("era:")}
+        with self._lock:
+            if contents and self._path.exists():
+                self._write(lambda db: db.executemany(_FORGET, [(one,) for one in contents]))
+
+    def _write(self, change: Callable[[sqlite3.Connection], object]) -> bool:
         try:
-            self._saved.forget(names, {one.content for one in freed})
-        except LocalError as error:
-            _log.info("%s", error)
+            with self._open() as db:
+                change(db)
+        except (sqlite3.Error, LocalError) as error:  # a full store must go on
+            _log.info("cannot write %s: %s", self._path, error)
+            if type(error) is sqlite3.DatabaseError:  # it is damaged, and only a cache
+                self.close()
+                self._path.unlink(missing_ok=True)
+            return False
+        return True
+
+    def _open(self) -> sqlite3.Connection:
+        if self._db is None:
+            self._db = sqlite3.connect(self._path, check_same_thread=False)
+        if not self._has_table:
+            self._db.executescript(_SCHEMA)
+            self._has_table = True
+        return self._db
+
+    def close(self) -> None:
+        """Close the file."""
+        with self._lock:
+            if self._db is not None:
+                self._db.close()
+            self._db, self._has_table = None, False

@@ -21,8 +21,9 @@ from peer.fleet.store.intake import Staging
 from peer.fleet.store.refusal import NoRoom
 from tracker_raft.client.decoding import read_key
 from tracker_raft.client.trust.signed_writes import Next
-from tracker_raft.errors import Busy, Contended
+from tracker_raft.errors import Busy, Contended, Refused
 from tracker_raft.fleet.protocol.stores import PlanPut, Put
+from tracker_raft.protocol.operation import Level
 from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.awaiting import step_aside
 
@@ -35,7 +36,10 @@ class _Plan(Struct):
 def plan(instance: Instance, asked: PlanPut, limit: TimeLimit) -> list[Candidate]:
     """Return the instances that may get a copy, the best first. Raises what would refuse the
     put."""
-    found = ask(instance.client, asked, _Plan, limit.for_trackers)
+    try:  # The put checks all again, so only a refusal must be up to date.
+        found = ask(instance.client, asked, _Plan, limit.for_trackers, Level.SESSION)
+    except Refused:
+        found = ask(instance.client, asked, _Plan, limit.for_trackers)
     if (signer := instance.client._signed) is not None:
         signer.expect(asked.name, found.next)
     return found.instances

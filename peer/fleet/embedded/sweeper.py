@@ -74,7 +74,7 @@ class Sweeper:
         store: ContentStore,
         member: Membership,
         is_read: Callable[[bytes], bool],
-        on_freed: Callable[[Sequence[StoredContent]], object],
+        on_freed: Callable[[Sequence[bytes]], object],
     ) -> None:
         self._store, self._member, self._is_read, self._on_freed = store, member, is_read, on_freed
         self._lock = threading.Lock()
@@ -103,9 +103,9 @@ class Sweeper:
     def sweep(self) -> float:
         """Free what may go, and return the pause until the next sweep."""
         with self._lock:
-            here, going = self._survey()
+            going = self._survey()[1]
             if not self._pauses:
-                self._free(here, {one for one in going if not self._is_read(one)})
+                self._free({one for one in going if not self._is_read(one)})
             self._store.intake.drop_twins()
             if self._is_uncovered or self._member.must_recount:
                 revision = self._store.revision()
@@ -122,20 +122,21 @@ class Sweeper:
         """Free all that may go, for a put that lacks room. Return whether anything went."""
         freed = self._freed
         with self._lock, suppress(P2PError):
-            self._free(*self._survey())
+            self._free(self._survey()[1])
         return self._freed != freed
 
     def unknown(self) -> list[StoredContent]:
         """Return the contents that the trackers do not know."""
         with self._lock:
             here = self._survey_all()
-            return [_described(here, one) for one in self._unknown]
+            return [here.stored.get(one) or here.unfinished[one] for one in self._unknown]
 
     def delete_unknown(self) -> int:
         """Delete those contents, and return their number."""
         with self._lock:
-            here, before = self._survey_all(), self._freed
-            self._free(here, self._unknown)
+            before = self._freed
+            self._survey_all()
+            self._free(self._unknown)
             return self._freed - before
 
     def close(self, deadline_s: float) -> None:
@@ -189,7 +190,7 @@ class Sweeper:
         except LocalError as error:  # a full store must go on freeing
             _log.info("%s", error)
 
-    def _free(self, here: Snapshot, contents: Set[bytes]) -> None:
+    def _free(self, contents: Set[bytes]) -> None:
         for some in batched(sorted(contents), CONTENTS_MAX, strict=False):
             consent, gone = _Consent(self._member), list[bytes]()
             try:
@@ -197,10 +198,6 @@ class Sweeper:
             finally:
                 self._member.must_recount |= not consent.released.issubset(gone)
             self._freed += len(gone)
-            self._on_freed([_described(here, one) for one in gone])
+            self._on_freed(gone)
             if consent.error is not None:
                 raise consent.error
-
-
-def _described(here: Snapshot, content: bytes) -> StoredContent:
-    return here.stored.get(content) or here.unfinished[content]

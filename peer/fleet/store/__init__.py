@@ -38,7 +38,8 @@ Modules, in reading order
    finds the parts that a fetch can reuse. :mod:`.watch` wakes loops when the store has changed.
 5. :mod:`.arrivals` adds contents, :mod:`.room` makes space for them, and :mod:`.changes` removes
    them under the lock. :mod:`.bases` keeps the bases. :mod:`.reserve_watch` evicts when other
-   programs fill the disk. :mod:`.intake` adds the bytes of a put.
+   programs fill the disk. :mod:`.intake` writes the bytes of a put, and
+   :mod:`.entrance` moves them in.
 6. :mod:`.copying` creates a content elsewhere, and :mod:`.arriving` lets a copy begin before the
    content is adopted.
 7. :mod:`.integrity` decides which contents are sound, and syncs them. :mod:`.verification` hashes

@@ -11,6 +11,7 @@ Rules
 
 from __future__ import annotations
 
+import math
 import threading
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager
@@ -23,6 +24,7 @@ from peer.fleet.store.eviction import Total
 from peer.fleet.store.files import ContentFiles
 from peer.fleet.store.inventory import Inventory, StoredContent
 from peer.fleet.store.layout import ContentDirectory, StoreLayout
+from tracker_raft.support.system import real_time as time
 
 HISTORY_MAX: Final = 4096
 """The number of changes that :meth:`Catalog.changed_since` remembers."""
@@ -62,7 +64,9 @@ class Catalog:
     """An index in memory of a store's contents. Any thread may call the methods, which raise
     :class:`OSError`."""
 
-    def __init__(self, layout: StoreLayout, inventory: Inventory) -> None:
+    def __init__(self, layout: StoreLayout, inventory: Inventory, trust_s: float = 0.0) -> None:
+        """A change by another process may go unnoticed for ``trust_s``."""
+        self._trust_s, self._compared_s = trust_s, -math.inf
         self._layout, self._inventory = layout, inventory
         self._lock = threading.RLock()
         self._known: dict[bytes, Known] = {}
@@ -151,7 +155,11 @@ class Catalog:
             self._stamps, self._is_stale = stamps, True
 
     def _refresh(self) -> None:
-        if not self._is_changing:
+        if (
+            not self._is_changing
+            and (now_s := time.monotonic()) >= self._compared_s + self._trust_s
+        ):
+            self._compared_s = now_s if self._trust_s else -math.inf
             self._compare_stamps()
         if self._is_stale:
             self._to_read.update(self._known, *self._layout.ids())

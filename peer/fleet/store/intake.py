@@ -25,12 +25,13 @@ from functools import cached_property
 from pathlib import Path
 from typing import Final
 
-from peer.content.manifest import FileEntry, Manifest, content_id
+from peer.content.manifest import Manifest, content_id
 from peer.files import failpoints
 from peer.files.destination import explained
 from peer.files.partials.partial import current_umask
 from peer.fleet.store.catalog import Catalog
 from peer.fleet.store.changes import Changes
+from peer.fleet.store.entrance import Arrival, Entrance
 from peer.fleet.store.files import file_keys
 from peer.fleet.store.integrity import SYNCED_FILES_MAX, Integrity
 from peer.fleet.store.inventory import Inventory
@@ -103,6 +104,7 @@ class Intake:
         self._layout, self._inventory, self._catalog = layout, inventory, catalog
         self._changes, self._integrity, self.disk = changes, integrity, layout.disk
         self._free, self._reserve, self._limit_bytes = free, reserve, limit_bytes
+        self._entrance = Entrance(layout, inventory, catalog, changes)
         self._top = f"{layout.top}/@intake"
         self._lock, self._numbers = threading.Lock(), itertools.count()
         self._stagings: tuple[Staging, ...] = ()
@@ -130,7 +132,7 @@ class Intake:
             free = self._free(top) - self.unwritten_bytes
             if fetched := sum(one.files.size for one in self._catalog.unfinished()):
                 free -= max(fetched - self._layout.allocated_incoming(), 0)
-            if free - count < (reserve := self._reserve.bytes_of(self.disk.total_bytes(top))):
+            if free - count < (reserve := self._reserve_bytes):
                 raise NoRoom(
                     f"{shown(staging.claimed + count)} do not fit on the disk of {top}, which has "
                     f"{shown(max(free, 0))} free and keeps a reserve of {shown(reserve)}"
@@ -177,14 +179,18 @@ class Intake:
         """Yield a new directory, and remove what is left in it afterwards."""
         staging = Staging(self, f"{self._top}/{next(self._numbers)}")
         with self.writing():
-            self.disk.make_directories(staging.place, 0o777, sync=False)
+            try:
+                self.disk.mkdir(staging.place)
+            except FileNotFoundError:
+                self.disk.make_directories(staging.place, 0o777, sync=False)
         with self._lock:
             self._stagings += (staging,)
         try:
             yield staging
         finally:
             with suppress(OSError):  # the next start removes it
-                self.disk.remove(staging.place)
+                if self.disk.exists(staging.place):
+                    self.disk.remove(staging.place)
             with self._lock:
                 self._stagings = tuple(one for one in self._stagings if one is not staging)
 
@@ -210,7 +216,7 @@ class Intake:
             numbers = {key: number for number, key in enumerate(file_keys(manifest))}
             here = self._intact_files(manifest, numbers)
             if isinstance(source, Staging):
-                new = dict.fromkeys(numbers.keys() - here, f"{source.place}/0")
+                new = dict.fromkeys(numbers, f"{source.place}/0")
                 self._add(source, manifest, encoded, names, new, hold)
                 return hold.pop_all()
             lacking = sorted((number, key) for key, number in numbers.items() if key not in here)
@@ -248,6 +254,10 @@ class Intake:
             }
 
     @cached_property
+    def _reserve_bytes(self) -> int:
+        return self._reserve.bytes_of(self.disk.total_bytes(self._layout.top))
+
+    @cached_property
     def _umask(self) -> int:
         return current_umask()
 
@@ -260,12 +270,14 @@ class Intake:
         new: Mapping[bytes, str],
         hold: ExitStack,
     ) -> None:
-        """Move the ``new`` files into the store, and then the directory of their content."""
+        """Sync the ``new`` files, and let ``staging`` become the directory of their content."""
         content, disk, layout = content_id(encoded), self.disk, self._layout
         files = dict(zip(file_keys(manifest), manifest.files, strict=True))
-        entry, stored = ContentDirectory(f"{staging.place}/content", disk), layout.stored(content)
+        entry, mtime_ns = ContentDirectory(staging.place, disk), None
         with self.writing():
-            disk.mkdir(entry.place)
+            for key, path in new.items():
+                mode = stored_mode(executable=files[key].executable, umask=self._umask)
+                mtime_ns = layout.seal_file(path, mode, mtime_ns)
             records = entry.create_synced(encoded, names)
             if len(files) > SYNCED_FILES_MAX:
                 disk.sync_all(layout.top)
@@ -273,56 +285,14 @@ class Intake:
                 for place in (*(new.get(key) or layout.file(key) for key in files), *records):
                     disk.sync(place)
             failpoints.reach("store.reserved")
-            with self._changes.of(content):
-                if not (is_twin := stored.exists()):
-                    self._hold(entry, hold)
-                    self._enter(entry, stored, new, files)
-                    staging.claimed = 0
-        if is_twin and not self._has_intact(content, manifest, hold):
+            if (lock := entry.lock(exclusive=False)) is None:
+                raise LocalError(f"{entry.path} was removed")
+            hold.callback(os.close, lock)
+            sizes = {key: file.size for key, file in files.items()}
+            is_new = self._entrance.enter(Arrival(content, staging.place, sizes, new))
+        staging.claimed = 0
+        if not is_new and not self._has_intact(content, manifest, hold):
             raise Busy(f"the same files have just arrived in {layout.top}, and left again")
-
-    def _hold(self, entry: ContentDirectory, hold: ExitStack) -> None:
-        if (lock := entry.lock(exclusive=False)) is None:
-            raise LocalError(f"{entry.path} was removed")
-        hold.callback(os.close, lock)
-
-    def _enter(
-        self,
-        entry: ContentDirectory,
-        stored: ContentDirectory,
-        new: Mapping[bytes, str],
-        files: Mapping[bytes, FileEntry],
-    ) -> None:
-        """Make the renames, under the store's lock. After a failure none of them stays."""
-        disk, layout, mtime_ns = self.disk, self._layout, None
-        unlisted, moved = self._catalog.unused(files), list[str]()
-        shards = {Path(layout.file(key)).parent for key in files}
-        parents = [] if all(map(disk.exists, shards)) else [min(shards).parent]
-        try:
-            for key, file in files.items():
-                if key not in unlisted and self._inventory.has(key, file.size):  # it may be served
-                    if key in new:  # another content has brought it meanwhile
-                        disk.sync(layout.file(key))
-                    continue
-                if key not in new:
-                    raise Busy(f"a file has just left {layout.top}")
-                mode = stored_mode(executable=file.executable, umask=self._umask)
-                mtime_ns = layout.add_file(new[key], key, mode, mtime_ns)
-                moved += [layout.file(key)] * (key in unlisted)
-                self._inventory.accept([key])
-                if key not in unlisted:
-                    disk.unlink(layout.damaged_file(key), missing_ok=True)
-                failpoints.reach("store.file")
-            disk.remove(stored.place)  # without a manifest, so of no use
-            disk.rename(entry.place, stored.place)
-            failpoints.reach("store.stored")
-            for place in (*sorted(shards), *parents, stored.path.parent):
-                disk.sync(place)
-        except BaseException:
-            for left in (str(stored.place), *moved):
-                with suppress(OSError):
-                    disk.remove(left)
-            raise
 
 
 def _of_file(

@@ -25,6 +25,7 @@
                              (:mod:`peer.fleet.agent.guard`)
     founding                 the founding of its cluster (:mod:`.founding`)
     instance                 whose directory it is, for a :class:`peer.Store`
+    answers.sqlite           what its names meant (:mod:`peer.fleet.embedded.names`)
     switches/                the agent's journal (:mod:`.local.journal`)
     links/                   the last versions of each link (:mod:`.local.link_history`)
     lending                  a named pipe to the running agent
@@ -461,18 +462,26 @@ class StoreLayout:
     def add_file(self, source: str, key: bytes, mode: int, mtime_ns: int | None = None) -> int:
         """Move a file into the store, and return its marked time. Pass that as ``mtime_ns`` for the
         files that arrived with it, which saves testing whether the file system keeps the mark."""
-        target = self.file(key)
+        mtime_ns = self.seal_file(source, mode, mtime_ns)
+        self.move_file(source, key)
+        return mtime_ns
+
+    def seal_file(self, source: str, mode: int, mtime_ns: int | None) -> int:
+        """Do the first step of :meth:`add_file`: give a file its mode and its marked time."""
         self.disk.chmod(source, mode)
         if mtime_ns is None:
-            mtime_ns = mark(source, self.disk)
-        else:
-            self.disk.set_time(source, mtime_ns)
+            return mark(source, self.disk)
+        self.disk.set_time(source, mtime_ns)
+        return mtime_ns
+
+    def move_file(self, source: str, key: bytes) -> None:
+        """Do the second step of :meth:`add_file`."""
+        target = self.file(key)
         try:
             self.disk.rename(source, target)
         except FileNotFoundError:
             self.disk.mkdir(Path(target).parent, exist_ok=True)
             self.disk.rename(source, target)
-        return mtime_ns
 
     def damaged_file(self, key: bytes) -> str:
         """Where :meth:`set_aside` puts a file."""

@@ -53,6 +53,8 @@ class ContentStore:
     number of bytes. The store evicts for it, and refuses a fetch that fits only inside it. None
     means 5%, which a fetch may use if nothing else helps. A bad value raises :class:`BadRequest`.
 
+    A read may miss the changes that other processes have made in the last ``trust_s`` seconds.
+
     The methods raise :class:`LocalError` if the disk fails. Those that read work on a full or
     read-only disk.
     """
@@ -65,6 +67,7 @@ class ContentStore:
         reserve: Reserve | str | int | None = None,
         free: Callable[[Path], int] | None = None,
         disk: Disk = DISK,
+        trust_s: float = 0.0,
     ) -> None:
         self.directory = Path(os.path.abspath(directory))  # noqa: PTH100  # resolve() follows links
         self.limit_bytes = limit_bytes
@@ -73,7 +76,7 @@ class ContentStore:
         self._neighbour: ContentStore | None = None
         layout = self._layout = StoreLayout(self.directory, disk)
         inventory = self._inventory = Inventory(layout)
-        catalog = self._catalog = Catalog(layout, inventory)
+        catalog = self._catalog = Catalog(layout, inventory, trust_s)
         changes = self._changes = Changes(layout, inventory, catalog)
         self._integrity = Integrity(layout, inventory, changes)
         measure, parts = free or disk.free_bytes, (layout, inventory, catalog, changes)
