@@ -278,6 +278,17 @@ placement_words = st.one_of(
         reports=st.lists(reports, max_size=1).map(tuple),
     ),
 )
+instances = {"peer": peers, "store": st.just("s"), "instance": who, "run": st.integers(1, 2)}
+store_words = st.one_of(
+    body("report_agent", peer=peers, host=who.map("s:{}".format), store=st.just("s")),
+    body("open_instance", **instances, address=st.just("h:1"), next_era=st.integers(1, 2)),
+    body("free_copies", **instances, serial=st.integers(1, 2), contents=st.tuples(contents)),
+    st.builds(
+        lambda plain, terms: plain | terms,
+        publishes,
+        body("put", store=st.just("s"), holders=st.tuples(st.tuples(who, st.integers(1, 20)))),
+    ),
+)
 session_words = (
     notes
     | body("open_session")
@@ -307,6 +318,7 @@ valid_bodies = st.one_of(
     origin_words,
     placement_words,
     placement_words,
+    store_words,
     session_words,
 )
 

@@ -1101,3 +1101,12 @@ def many_holders_compete_and_check(log):
     log.register("z")
     log.hold("z", "1")
     log.write(KeepVersion("m@v1", 1, check=True))
+
+
+@story(11)
+def agents_name_a_store(log):
+    log.release(1)
+    log.write({"op": "report_agent", "peer": "a", "host": "files:a", "store": "files"})
+    log.register("b")
+    log.write(AddPlacement(STABLE), AddPlacement(STABLE, on="p2p-cluster/store=files"))
+    log.wait(100, HOUR_MS)

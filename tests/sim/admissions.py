@@ -33,6 +33,7 @@ from tracker_raft.fleet.protocol.copies import (
 from tracker_raft.fleet.protocol.jobs import BeginJob, Withdraw
 from tracker_raft.fleet.protocol.rollouts import ReportRunning, SkipHost
 from tracker_raft.fleet.protocol.staging import CommitStage, EndStage, RenewStage
+from tracker_raft.fleet.protocol.stores import FreeCopies, OpenInstance
 from tracker_raft.fleet.protocol.turns import ReportTurn, RetryRollout
 from tracker_raft.machine.operations import width
 from tracker_raft.machine.tracker_machine import TrackerMachine
@@ -73,6 +74,8 @@ LEAVES_NO_TRACE = (
     *(BindHash, RegisterAgent, ReportCopies, ReleaseCopies),
     *(ReportFailures, RenewStage, ReportTurn, ReportRunning),
     KeepListing,
+    OpenInstance,
+    FreeCopies,
 )
 """Operations that the audit trail does not list."""
 

@@ -36,6 +36,14 @@ from tracker_raft.fleet.protocol.placements import (
 )
 from tracker_raft.fleet.protocol.releases import ReadProof
 from tracker_raft.fleet.protocol.staging import CheckPush
+from tracker_raft.fleet.protocol.stores import (
+    FreeCopies,
+    OpenInstance,
+    PlanPut,
+    Put,
+    ReadLeftovers,
+    ReadStore,
+)
 from tracker_raft.origins.protocol.mirror_use import ReportMirror
 from tracker_raft.origins.protocol.operations import KeepListing, Origins, ReadListing, ReadOrigin
 from tracker_raft.protocol.access import (
@@ -346,6 +354,10 @@ NOT_DRAWN: dict[type[Operation], str] = {
     Withdraw: _OF_JOBS,
     ReadLineage: _OF_JOBS,
     ReadProof: _OF_STORES,
+    **dict.fromkeys(
+        (OpenInstance, ReadLeftovers, FreeCopies, PlanPut, Put, ReadStore),
+        "it needs the instances of a store: :mod:`tests.property.test_store_rules`",
+    ),
     Invite: _BY_ITSELF,
     Invitations: _BY_ITSELF,
 }

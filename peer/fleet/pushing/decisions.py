@@ -31,7 +31,9 @@ from tracker_raft.fleet.protocol.placements import RolloutState
 RENEWALS_PER_LEASE: Final = 4
 NAMED_MAX: Final = 10
 POLL_S: Final = 0.2
-POLL_MIN_S: Final = 0.05
+POLL_MIN_S: Final = 0.005
+BRIEF_S: Final = 0.05
+BRIEF_SHARE: Final = 1 / 5
 POLL_SHARE: Final = 1 / 100
 
 REPEAT: Final = "Repeat the push to continue"
@@ -115,7 +117,8 @@ def renewal_s(lease_s: float) -> float:
 def poll_s(waited_s: float) -> float:
     """Return the pause before a push asks for its copies again. It grows with the wait, so a short
     push ends soon after its last copy, and a long one asks the trackers rarely."""
-    return min(max(POLL_SHARE * waited_s, POLL_MIN_S), POLL_S)
+    brief_s = min(max(BRIEF_SHARE * waited_s, POLL_MIN_S), BRIEF_S)
+    return min(max(POLL_SHARE * waited_s, brief_s), POLL_S)
 
 
 def is_held(found: VersionCopies) -> bool:

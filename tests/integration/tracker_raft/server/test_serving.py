@@ -209,6 +209,17 @@ GOOD: Final[dict[str, Any]] = {
     "before": 0,
     "expected_content": b"",
     "listed": [1],
+    "answered": [["a", 1]],
+    "era": 0,
+    "holders": [["a", 1]],
+    "instance": "a",
+    "is_again": False,
+    "is_conditional": False,
+    "is_empty": False,
+    "is_published": False,
+    "next_era": 1,
+    "recount": False,
+    "store": "s",
 }
 """Of each field, by its name, a value that is right."""
 COLUMNS: Final = {"manifest_bytes": [1, 1], "piece_bytes": [1 << 14, 1 << 14]}
@@ -252,7 +263,7 @@ def good(word: str) -> dict[str, Any]:
     message = {name: GOOD[name] for name in fields_of(word) if name != "id"}
     if word == "publish_many":
         message.update(COLUMNS)
-    if word == "dropped":
+    if word in ("dropped", "leftovers", "free_copies"):
         message["contents"] = [bytes(32)]
     if word == "lookup":
         del message["content"]
@@ -274,7 +285,9 @@ def good(word: str) -> dict[str, Any]:
         message["mode"] = "offered"
     if word == "report_copies":
         message.update(lost=[], revision=0)
-    if word == "needed_copies":
+    if word == "free_copies":
+        message["serial"] = 1
+    if word in ("needed_copies", "leftovers"):
         message["after"] = b""
     if word == "keys":
         message["after"] = "ab" * 32

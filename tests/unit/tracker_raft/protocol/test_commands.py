@@ -38,6 +38,14 @@ from tracker_raft.fleet.protocol.placements import (
 from tracker_raft.fleet.protocol.releases import ReadProof, ReadReleases
 from tracker_raft.fleet.protocol.rollouts import Preheat, ReportRunning, ReportSwitch, SkipHost
 from tracker_raft.fleet.protocol.staging import CheckPush, CommitStage, EndStage, RenewStage, Stage
+from tracker_raft.fleet.protocol.stores import (
+    FreeCopies,
+    OpenInstance,
+    PlanPut,
+    Put,
+    ReadLeftovers,
+    ReadStore,
+)
 from tracker_raft.fleet.protocol.turns import ReadSwitches, ReportTurn, RetryRollout
 from tracker_raft.origins.protocol.mirror_use import ReportMirror
 from tracker_raft.origins.protocol.operations import (
@@ -286,6 +294,12 @@ EXAMPLES: list[Operation] = [
     ReadSwitches("models/a", 5),
     ReadReleases("models/a", "models/", "models/a@rc", 5),
     ReleaseCopies("p1", (CONTENT,)),
+    OpenInstance("p1", "files", "a", "127.0.0.1:7", 5, 2, 1, 9, True, True),
+    ReadLeftovers("p1", "files", "a", (CONTENT,), CONTENT),
+    FreeCopies("p1", "files", "a", 5, 9, (CONTENT,), True),
+    PlanPut("files", "models/a", "a", 5, CONTENT, "stable", 0, True),
+    Put("models/a", CONTENT, 5, 80, 1 << 19, store="files", holders=(("a", 3),), keep=1),
+    ReadStore("files", (("a", 5),), "models/a@v1", 3),
     CheckPush("models/a", CONTENT, 5, ("stable",), 3, "zone=a", True, True, 9),
     Stage("models/a", CONTENT, 7, 5, tags=("stable",), apart="p1", lease_ms=2_000),
     RenewStage("models/a", CONTENT, 7),

@@ -98,7 +98,8 @@ def test_drained_and_small_hosts_do_not_count():
 
 
 def test_a_push_asks_for_its_copies_less_often_the_longer_it_waits():
-    assert [decisions.poll_s(waited_s) for waited_s in (0, 10, 3600)] == [0.05, 0.1, 0.2]
+    pauses_s = [decisions.poll_s(waited_s) for waited_s in (0, 1, 10, 3600)]
+    assert pauses_s == [0.005, 0.05, 0.1, 0.2]
 
 
 def test_more_time_is_not_advised_for_a_host_that_cannot_connect():

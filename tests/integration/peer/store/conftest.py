@@ -1,0 +1,8 @@
+import pytest
+from store_world import store_world
+
+
+@pytest.fixture
+def world(tmp_path):
+    with store_world(tmp_path) as made:
+        yield made
