@@ -75,9 +75,8 @@ def service_of_the_guide():
     page = (ROOT / "docs/embedding.md").read_text(encoding="utf-8")
     blocks = re.findall(r"^```(py|python)\n(.*?)^```$", page, re.MULTILINE | re.DOTALL)
     blocks = [one for one in blocks if "FastAPI" not in one[1]]
-    (instance,) = [code for _, code in blocks if "class Instance" in code]
-    handler, main, *test = [code for language, code in blocks if language == "py"]
-    return {"service.py": [instance, handler, main], "test_service.py": test}
+    _opening, handler, main, *test = [code for language, code in blocks if language == "py"]
+    return {"service.py": [handler, main], "test_service.py": test}
 
 
 @pytest.mark.parametrize("name", ["service.py", "test_service.py"])

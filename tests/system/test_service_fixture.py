@@ -111,18 +111,19 @@ def runs(process):
         return False
 
 
-WAITS = "if not self.peer.wait_for_copies(shared.record, 1, poll_s=0.05, deadline_s=10):"
-TAGS = '        self.client.tag(shared.record, "confirmed")\n'
+PUTS = 'self.store.put(f"uploads/{name}", self.rfile, size=int(size))'
+OPENS = 'self.store.open(f"uploads/{name}")'
 PLANTED = {
-    "early acknowledgement": {WAITS: "if False:"},
+    "early acknowledgement": {"copies=2": "copies=1"},
     "local cache": {
         "import logging\n": "import functools\nimport logging\n",
-        "    def download(": "    @functools.cache\n    def download(",
+        "STATUSES = ": "cached = functools.cache(Store.read)\nSTATUSES = ",
+        OPENS: 'BytesIO(cached(self.store, f"uploads/{name}"))',
     },
     "unknown as failed": {
-        "    NotFound,\n": "    NotFound,\n    OutcomeUnknown,\n",
-        TAGS: TAGS.replace('")', '", deadline_s=0.1)'),
-        "except Unavailable as": "except (Unavailable, OutcomeUnknown) as",
+        "import NotFound, ": "import NotFound, OutcomeUnknown, ",
+        PUTS: PUTS.replace("))", "), deadline_s=0.3)"),
+        "{Unavailable: 503,": "{Unavailable: 503, OutcomeUnknown: 503,",
     },
 }
 """Faults for a copy of the example service, each as the texts to replace."""

@@ -137,6 +137,9 @@ def test_the_service_serves_neither_a_cut_upload_nor_a_damaged_file(tmp_path):
                 assert cut.recv(12).endswith(b" 400")
         assert ask(web, "GET", "/report") == (200, b"precious")
 
-        (copy,) = (tmp_path / "n1/files").iterdir()
-        copy.write_bytes(b"Xrecious")
-        assert ask(web, "GET", "/report") == (200, b"precious")
+        files = [one for one in tmp_path.glob("n?/files/files/*/*") if one.stat().st_size == 8]
+        assert len(files) == 2
+        files[0].chmod(0o644)
+        files[0].write_bytes(b"Xrecious")
+        for address in config["web"].values():
+            assert ask(address, "GET", "/report") == (200, b"precious")

@@ -14,6 +14,7 @@ import pytest
 from ports import free_pair
 from processes import python
 
+from peer import Store
 from peer.sharing.left_out import DESKTOPS_DIRECTORIES, DESKTOPS_FILES, EDITORS_FILES
 from tracker_raft import TrackerNode, new_secret
 
@@ -48,9 +49,9 @@ def test_the_fastapi_example_answers_and_ends_cleanly_when_it_is_removed(own_mac
         own = {"data_dir": str(own_machine / me), "listen": f"127.0.0.1:{ports[me]}"}
         return own | {"members": members, "secret": secret, "http": "off"}
 
-    def names():
+    def ask(method, body=None):
         with suppress(ConnectionError), closing(HTTPConnection("127.0.0.1", web)) as connection:
-            connection.request("GET", "/names")
+            connection.request(method, "/files/a/b", body)
             return connection.getresponse().read()
         return None
 
@@ -59,13 +60,15 @@ def test_the_fastapi_example_answers_and_ends_cleanly_when_it_is_removed(own_mac
     with (
         TrackerNode("a", **arguments("a")) as node,
         TrackerNode("b", **arguments("b")),
+        Store(node, own_machine / "a-files", name="uploads") as store,
         subprocess.Popen(command, cwd=own_machine, env=env, stderr=subprocess.PIPE) as server,
     ):
         try:
             node.wait_ready(50)
-            while (found := names()) is None and server.poll() is None:
+            while (found := ask("PUT", b"text")) is None and server.poll() is None:
                 time.sleep(0.05)
-            assert found == b"[]"
+            assert found == b"1"
+            assert ask("GET") == store.read("a/b") == b"text"
             node.client.remove_node("c")
             assert b"Application shutdown complete" in server.communicate(timeout=50)[1]
         finally:

@@ -1,4 +1,5 @@
-"""A service with a store, for ``test_store.py``. It answers one line of JSON on each connection."""
+"""A service with a store, for ``store_oracle.py``. It answers one line of JSON on each
+connection."""
 
 import json
 import logging

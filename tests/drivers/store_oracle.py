@@ -1,4 +1,4 @@
-"""A service with a store, under the faults of ``tracker_service``.
+"""Checks a service with a store under the faults of ``tracker_service``.
 
 No acknowledged put is lost, and no failed one appears. Reads are linearizable. Once the faults
 stop, each version has its copies, and nothing else takes space.
@@ -14,19 +14,12 @@ from functools import partial
 from pathlib import Path
 
 import pytest
-from further_cases import extended
 from waiting import LIMIT_S, wait_until
 
 from tracker_raft import P2PError
 from tracker_raft.testing import Chaos, History, KeyValue, assert_linearizable
 
 SERVICE = sys.executable, str(Path(__file__).with_name("store_service.py"))
-FAULTS = [
-    "kill-leader cut-and-lose-disk full-disk",
-    *extended(
-        "pause-leader isolate-leader cut-pieces lose-disk",
-    ),
-]
 
 
 def ask(service, node, *words):
@@ -55,11 +48,10 @@ def has_only_its_copies(service):
     return is_exact and not others and files == 2 * len(contents)
 
 
-@pytest.mark.full
-@pytest.mark.seconds(90)
-@pytest.mark.parametrize("faults", FAULTS)
-@pytest.mark.tracker_service(SERVICE, ports=["web"], healed=has_healed)
-def test_no_put_is_lost_and_no_space_is_left(tracker_service, chaos_seed, faults):
+with_a_store = pytest.mark.tracker_service(SERVICE, ports=["web"], healed=has_healed)
+
+
+def check_under(faults, tracker_service, chaos_seed):
     history, names, nemeses = History(), set(), faults.split()
 
     def use(node, name, text=None):
