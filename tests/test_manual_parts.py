@@ -8,7 +8,7 @@ import pytest
 DOCS = Path(__file__).resolve().parent.parent / "docs"
 FLEET_TERMS = re.compile(
     r"\b(agents?|fleets?|hosts|rollouts?|placements?|push(?:es|ed)?|gateways?|origins?"
-    r"|evict\w*|drain\w*|switch commands?|(?:a|the|its|each) store)\b",
+    r"|evict\w*|switch commands?)\b",
     re.IGNORECASE,
 )
 

@@ -142,7 +142,8 @@ def store(folder: Path, scale: Scale) -> Iterator[Figure]:
     with ExitStack() as ends:
         ours, (rival, theirs) = Instances(folder / "ours", ends), _nats(folder / "nats", ends)
         for _, (words, shape) in itertools.product(range(scale.rounds), shapes.items()):
-            (names, own_s), _ = ours.first.put(*shape), wait_quiet(ours.cpu_s)
+            names, own_s = ours.first.put(*shape)
+            wait_quiet(ours.cpu_s)
             other_names, other_s = theirs.put(*shape)
             times.setdefault(f"`put` of {words}", []).append((own_s, other_s))
             if words in ("4 KiB", "1 MiB"):

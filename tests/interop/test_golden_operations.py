@@ -28,7 +28,7 @@ GOLDEN = Path(__file__).with_name("golden_operations.json")
 LATER_FIELDS = {
     "set_retention": " trim=False",
     "note_backup": " index=0",
-    "report_agent": " codes=()",
+    "report_agent": " codes=() store=''",
     "versions": " before=0",
     "list": " match=''",
     "peers": " zone='' leases=False",

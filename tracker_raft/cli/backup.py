@@ -339,13 +339,15 @@ def _explain(made: Restored) -> None:
         where = ", ".join(made.trackers) or "its old address"
         lines = [
             f"the authorities are the saved ones: hosts reconnect when a tracker runs at {where}",
+            "if a service embeds the trackers, start its instances as usual instead, with all "
+            "other trackers' directories empty. If it has a Store, then call its load()",
             f"keys that you revoked since {made.head.made} are valid again: repeat '{APP} revoke'",
             "keys admitted since then work, but lack their roles in namespaces: grant them again",
             "versions and tags from after the backup are lost. Hosts keep their newer copies until "
             "you publish again with 'share --replace', or move the tag. With pinned signers, they "
             "also refuse the older versions until then, and subscribers that have ended need a "
             "restart",
-            f"if you run agents: push those versions again. Stores keep their files only while "
+            f"if you run agents: push those versions again. Agents keep their files only while "
             f"they have room, so run '{APP} store pin ID' for any that you cannot push again",
             f"keep the old trackers stopped; if one may come back, run '{APP} rotate-ca --now' "
             f"once the hosts are here, and save the authorities again",

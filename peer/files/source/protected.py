@@ -22,6 +22,7 @@ from typing import Final
 
 from peer.content.file_filter import pattern_for
 from peer.files.source.heads import head_of
+from peer.files.source.mistakes import IGNORE_FILE
 from peer.files.source.selection import Selection
 from tracker_raft.errors import BadRequest
 from tracker_raft.support.output.units import first_few
@@ -54,6 +55,7 @@ _UTF_16: Final = codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE
 _JOURNAL: Final = re.compile(rb"\xa5birth.*\xa7segment", re.DOTALL)
 _LAYOUT: Final = re.compile(rb'"cluster":.*"created":.*"nodes":.*"endpoint":.*"raft":', re.DOTALL)
 _MARK_BYTES: Final = 1024
+_BY_ITSELF: Final = "pass its own path in a further call"
 
 
 def by_name(name: str, *, is_directory: bool) -> Protected | None:
@@ -109,6 +111,8 @@ def notice(top: str, left_out: Mapping[str, Protected], selection: Selection) ->
         if (paths := sorted(path for path, one in left_out.items() if one is why))
     }
     named = "; ".join(f"{first_few(paths)} ({why})" for why, paths in groups.items())
+    if not selection.takes_patterns:
+        return f"left out of {top}: {named}. To give such an entry to every reader, {_BY_ITSELF}"
     example = pattern_for(next(iter(groups.values()))[0])
     return (
         f"left out of {top}: {named}. To give such an entry to every reader, name it, as in "
@@ -122,10 +126,13 @@ def refusal(top: str, credentials: Collection[str], selection: Selection) -> Bad
     patterns = [*map(pattern_for, paths)]
     if len(paths) > OPTIONS_MAX:
         patterns = sorted({pattern_for(path.rpartition("/")[2])[1:] for path in paths})
+    leaving = f"add {_options('--exclude', patterns)}"
+    giving = f"add {_to_publish(patterns, selection)}"
+    if not selection.takes_patterns:
+        leaving, giving = f"list them in {top}/{IGNORE_FILE}", _BY_ITSELF
     return BadRequest(
         f"{top} has credentials: {first_few(paths, OPTIONS_MAX)}; nothing was published. To leave "
-        f"them out, add {_options('--exclude', patterns)}. To give them to every reader, add "
-        f"{_to_publish(patterns, selection)}"
+        f"them out, {leaving}. To give them to every reader, {giving}"
     )
 
 

@@ -34,6 +34,7 @@ from peer.files.source.offered import list_path
 from peer.files.source.scanned import HashProgress as HashProgress
 from peer.files.source.scanned import Scanned as Scanned
 from peer.files.source.scanned import SourceFile as SourceFile
+from peer.files.source.selection import Selection
 from peer.files.source.shareable import check_manifest_size
 from peer.files.source.writers import Writers
 from peer.support.file_buffer import file_buffer
@@ -61,8 +62,11 @@ def scan(
     cache: HashCache | None = None,
     rehash: bool = False,
     known: KnownHashes | None = None,
+    selection: Selection | None = None,
 ) -> Scanned:
-    """Walk and hash all of ``path``, a file or a directory. If it is a link, it is followed.
+    """Walk and hash ``path``, a file or a directory. If it is a link, it is followed.
+
+    **Without a ``selection`` it takes everything,** so the files of a user need one.
 
     ``follow_links`` replaces links inside a directory by their targets. ``piece_bytes`` is a power
     of two, and None chooses it by the largest file. ``cache`` supplies known hashes and stores new
@@ -72,7 +76,7 @@ def scan(
     Raises :class:`BadRequest` for anything that a manifest cannot hold, and :class:`LocalError` for
     files that cannot be read or that change meanwhile.
     """
-    found = list_path(path, follow_links, None)
+    found = list_path(path, follow_links, selection)
     terms = piece_bytes, progress, threads, cache, rehash, known
     return _manifest_of(found, *terms, is_offered=cache is not None)
 

@@ -22,6 +22,8 @@ class Selection:
 
     is_lasting = False
     """Whether it serves a share that publishes again and again, while nobody looks."""
+    takes_patterns = True
+    """Whether the user can give patterns, so that advice may name them."""
 
     def __init__(
         self, include: str | Sequence[str] = (), exclude: str | Sequence[str] = ()

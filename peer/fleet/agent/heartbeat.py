@@ -237,7 +237,10 @@ class Heartbeat:
             fatal.__cause__ = error
             self.fatal = fatal
         elif isinstance(error, Refused) and not isinstance(error, Forbidden):
-            self._trouble.began(f"nothing can be placed on this host: {error}", self._problem)
+            effect = (
+                "it gets no copies" if self._instance_of else "nothing can be placed on this host"
+            )
+            self._trouble.began(f"{effect}: {error}", self._problem)
             return LEASE_S / REPORTS_PER_LEASE
         else:
             self._trouble.began(f"cannot register with the trackers; retrying: {error}", is_outage)

@@ -30,9 +30,10 @@ from peer.fleet.store.store import ContentStore
 from peer.transfer.protocol.messages import Keep
 from tracker_raft.admin.backup.restore import read_backup
 from tracker_raft.admin.backup.take import DEADLINE_S, write_backup
-from tracker_raft.errors import Busy, LocalError, NotFound, P2PError
+from tracker_raft.errors import Busy, Conflict, Damaged, LocalError, NotFound, P2PError
 from tracker_raft.fleet.protocol.agents import store_selector
 from tracker_raft.fleet.protocol.stores import PlanPut
+from tracker_raft.protocol.founding import as_text
 from tracker_raft.support.system import real_time as time
 from tracker_raft.support.system.locks import try_lock
 
@@ -89,6 +90,13 @@ class Backup:
                 ends.callback(os.close, fd := DISK.open(directory, os.O_RDONLY))
             if not try_lock(fd):
                 raise Busy(f"another backup writes to {directory}; nothing was done")
+            with suppress(Damaged):  # nothing could restore it
+                if _is_foreign(directory / TRACKERS, self._instance, limit):
+                    raise Conflict(
+                        f"{directory} has the backup of another cluster, or of this one before it "
+                        f"was founded anew; nothing was changed. Restore that backup, or choose "
+                        f"another directory"
+                    )
             ends.callback(new.unlink, missing_ok=True)
             files = ContentStore(directory / FILES, reserve=self._instance.store.reserve)
             files.intake.recover()
@@ -145,6 +153,17 @@ def _require_apart(directory: Path, instance: Instance) -> None:
         )
 
 
+def _is_foreign(backup: Path, instance: Instance, limit: TimeLimit) -> bool:
+    """Whether ``backup`` exists, and the running cluster does not descend from its founding."""
+    with explained(f"read {backup}"):
+        if not backup.exists():
+            return False
+    saved = read_backup(backup)[1].founding
+    Census(instance, limit).count()  # from now on the tracker that answers knows its founding
+    running = instance.client.status(deadline_s=limit.for_trackers).get("founding")
+    return saved is not None and as_text(saved.id) != running
+
+
 def _listed_in(backup: Path, store: str) -> list[tuple[str, bytes]]:
     demands = read_backup(backup)[1].placements.copies.demands.all.values()
     return [(one.name, one.content) for one in demands if one.on == store_selector(store)]
@@ -158,6 +177,12 @@ def load(instance: Instance, directory: Path, limit: TimeLimit) -> int:
         raise LocalError(
             f"{directory} has no backup of a store; nothing was done. Name the directory that "
             f"backup() was given"
+        )
+    if _is_foreign(directory / TRACKERS, instance, limit):
+        raise Conflict(
+            f"the trackers were not restored from the backup in {directory}, so they do not know "
+            f"its versions; nothing was done. Stop all instances, empty the directories of all "
+            f"trackers, and restore {directory / TRACKERS} first"
         )
     files, member = ContentStore(directory / FILES), instance.member
     loaded, absent = 0, list[str]()

@@ -24,6 +24,8 @@ from tracker_raft.fleet.protocol.stores import LACKING_MAX, Numbered, ReadStore,
 
 POLL_S: Final = 0.05
 POLL_MAX_S: Final = 1.0
+LAST_COUNT_S: Final = 0.5
+"""With less time left, a further count could blame the trackers for the deadline."""
 NAMED_MAX: Final = 3
 """The most versions that an error names."""
 
@@ -69,10 +71,11 @@ class Census:
         return ask(self._instance.client, asked, Count, self._limit.for_trackers)
 
     def status(self) -> StoreStatus:
-        found, unknown = self.count(), self._instance.sweeper.unknown()
+        found = self.count(self._call_roll(self.count().instances))
+        unknown, live = self._instance.sweeper.unknown(), self._runs
         return StoreStatus(
             tuple(
-                InstanceStatus(one.id, one.address, one.is_live, one.is_draining, one.bytes)
+                InstanceStatus(one.id, one.address, one.id in live, one.is_draining, one.bytes)
                 for one in found.instances
             ),
             found.versions,
@@ -110,7 +113,7 @@ class Census:
         found, pause_s, limit = self.count(), POLL_S, self._limit
         while (found := self.count(self._call_roll(found.instances), limit=NAMED_MAX)).lacking:
             limit.pause(pause_s := min(1.5 * pause_s, POLL_MAX_S))
-            if limit.total_left_s < 2 * POLL_S:
+            if limit.total_left_s < LAST_COUNT_S:
                 raise self._too_few(found, advice)
 
     def _too_few(self, found: Count, advice: str) -> TooFewCopies:

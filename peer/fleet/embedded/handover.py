@@ -190,8 +190,6 @@ class Handover:
     def ask_again(self, instances: Iterable[str]) -> None:
         """Get new confirmations from these instances, whose last ones the trackers have refused."""
         with self._changed:
-            if self._limit.is_over:
-                raise self._too_few()
             for one in filter(None, map(self._attempts.get, instances)):
                 one.refused_fence, one.fence = one.fence, 0
                 self._transfers[one.to.id] += 1

@@ -26,6 +26,7 @@ from peer.fleet.embedded.exchange import Keeper, number_in
 from peer.fleet.embedded.membership import Membership
 from peer.fleet.embedded.names import Names
 from peer.fleet.embedded.record import owned
+from peer.fleet.embedded.results import TooFewCopies
 from peer.fleet.embedded.sweeper import LOOK_S, Sweeper
 from peer.fleet.embedded.time_limit import TimeLimit
 from peer.fleet.store.disk import DISK
@@ -44,6 +45,7 @@ from tracker_raft.errors import (
     Conflict,
     Forbidden,
     LocalError,
+    NoLeader,
     P2PError,
     UnknownOperation,
     Unsupported,
@@ -166,7 +168,7 @@ class Instance:
         try:
             if isinstance(fatal := self._core.fatal, LocalError):
                 raise Conflict("another process runs with a copy of its directory") from fatal
-            self.member.open()
+            self.sweeper.open()
             if not self._has_started:
                 self._core.start()
             self._has_started, self._problem = True, None
@@ -244,15 +246,28 @@ class Instance:
                 raise LocalError("this store is closed")
             self._calls += 1
         try:
-            if as_member and self._problem is not None:
-                raise type(self._problem)(self._problem.message)
+            if as_member:
+                self._require_accepted()
             yield self.limit(deadline_s)
+        except TooFewCopies:
+            self._require_accepted()
+            if self.member.has_opened:
+                raise
+            raise NoLeader(
+                f"the instance {self.member.id!r} has not reached a leader of the trackers since "
+                f"its start; nothing was published. A new cluster needs all its members, and later "
+                f"a majority of them"
+            ) from None
         except UnknownOperation as error:
             raise self._explained(error) from None
         finally:
             with self._idle:
                 self._calls -= 1
                 self._idle.notify_all()
+
+    def _require_accepted(self) -> None:
+        if self._problem is not None:
+            raise type(self._problem)(self._problem.message) from None
 
     @contextmanager
     def transferring(self, limit: TimeLimit) -> Iterator[None]:

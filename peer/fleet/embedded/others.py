@@ -9,6 +9,7 @@ from functools import partial
 from typing import Final
 
 from peer.content.manifest import Manifest, content_id, decode
+from peer.files.missing import NoSuchVersion
 from peer.fleet.embedded.connections import Target, Use
 from peer.fleet.embedded.instance import Instance
 from peer.fleet.embedded.time_limit import TimeLimit
@@ -16,7 +17,7 @@ from peer.transfer.download.errors import NoSource
 from peer.transfer.protocol import messages
 from peer.transfer.protocol.messages import GetManifest, GetPieces, ShowTicket
 from tracker_raft.client.swarm_client import SwarmClient
-from tracker_raft.errors import Damaged, P2PError
+from tracker_raft.errors import Damaged, NotFound, P2PError
 from tracker_raft.protocol.operation import Operation
 
 RETRY_S: Final = 0.05
@@ -69,6 +70,16 @@ class Others:
             return found
 
         return self._from_any(talk, limit)
+
+    def require_listed(self) -> None:
+        """Raise :class:`NoSuchVersion` if the trackers say that no version has the content."""
+        try:
+            self._instance.client.lookup(self._content)
+        except NotFound:
+            raise NoSuchVersion(
+                f"{self._what} was dropped or removed while it was open. Open its name again, or "
+                f"keep more versions of it"
+            ) from None
 
     def _get(self, use: Use, request: Operation, bytes_max: int) -> memoryview:
         ticket = self._tickets.of(self._content) if self._tickets else b""

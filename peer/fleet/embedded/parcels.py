@@ -9,8 +9,8 @@ from __future__ import annotations
 import hashlib
 import os
 import threading
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import ExitStack
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import ExitStack, suppress
 from functools import partial
 from itertools import chain
 from typing import Final, Protocol
@@ -23,6 +23,7 @@ from peer.files.open_files import fill
 from peer.files.source.listing import absolute
 from peer.files.source.scan import scan
 from peer.files.source.scanned import Scanned
+from peer.files.source.selection import Selection
 from peer.fleet.embedded.time_limit import TimeLimit
 from peer.fleet.store.intake import Intake, Staging, Supply
 from tracker_raft.errors import BadArgument, BadRequest, LocalError, Unavailable
@@ -57,6 +58,12 @@ class Parcel(Struct, frozen=True):
         return content_id(self.encoded)
 
 
+class _Whole(Selection):
+    """All of a folder that a share would publish."""
+
+    takes_patterns = False
+
+
 def _single(size: int, piece_bytes: int, hashes: Iterable[bytes]) -> Manifest:
     return Manifest(Kind.FILE, piece_bytes, (FileEntry("", size, False, b"".join(hashes)),))
 
@@ -86,7 +93,8 @@ def of_body(
     if isinstance(body, bytes | bytearray | memoryview):
         parcel = of_bytes(body)
     elif isinstance(body, os.PathLike):
-        parcel = of_files(scan(absolute(body), progress=lambda *_: _require_time(limit)))
+        path, whole = absolute(body), _Whole()
+        parcel = of_files(scan(path, progress=lambda *_: _require_time(limit), selection=whole))
     else:
         parcel = _of_stream(_chunks_of(body, size, limit), size, intake, ends, before_large)
     if size not in (None, parcel.manifest.size):
@@ -156,7 +164,7 @@ def _chunks_of(body: object, size: int | None, limit: TimeLimit) -> Iterator[mem
 
     if hasattr(body, "read"):
         chunks = iter(read, b"")
-    if not isinstance(chunks, Iterable):
+    if not isinstance(chunks, Iterable) or isinstance(chunks, Mapping):
         raise BadArgument(
             f"the body is of type {type(body).__name__}, expected bytes, a Path, a binary file "
             f"object or chunks of bytes; an asynchronous stream needs an AsyncStore"
@@ -174,6 +182,17 @@ def _chunks_of(body: object, size: int | None, limit: TimeLimit) -> Iterator[mem
         yield view
     if size is not None and done < size:
         raise _wrong_size(f"only {done:,}", size)
+    if size is None and not done and _has_moved(body):
+        raise BadRequest(
+            "the file object is at its end; nothing was published. Call seek(0) first, or pass "
+            "size=0 for an empty version"
+        )
+
+
+def _has_moved(body: object) -> bool:
+    with suppress(AttributeError, OSError):  # a pipe or socket has no position
+        return bool(body.tell())  # type: ignore[attr-defined]
+    return False
 
 
 def _pieces_of(chunks: Iterable[memoryview], step: int) -> Iterator[memoryview]:

@@ -64,7 +64,7 @@ class Version:
     def settle(self) -> None:
         """Stay at this version from now on, because the caller may have seen some of it."""
         if self._others is not None:
-            self._others.on_wait = lambda: None
+            self._others.on_wait = self._others.require_listed
 
 
 class StoreFile(SeekableFile):

@@ -27,16 +27,16 @@ class InstanceStatus(AsJson):
     Attributes:
         id: The instance's id.
         address: The address at which the other instances reach it.
-        is_live: Whether it has reported within the last minute, and has not closed since.
+        is_live: Whether it has answered during the call.
         is_draining: Whether it was drained, and so gets no copies.
-        kept_bytes: The total size of the versions that it is to keep, in bytes.
+        assigned_bytes: The total size of the versions that it is to keep, in bytes.
     """
 
     id: str
     address: str
     is_live: bool
     is_draining: bool
-    kept_bytes: int
+    assigned_bytes: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,8 +47,7 @@ class StoreStatus(AsJson):
         instances: The store's instances, in the order of their ids. One that has stopped stays
             listed for an hour.
         versions: The number of the store's versions.
-        lacking: The number of those that have too few copies. A dead instance's copies count for up
-            to a minute.
+        lacking: The number of those that have too few copies on the live instances.
         used_bytes: The size of this instance's files, in bytes. Equal files count once.
         unknown: The number of files and folders in this instance that the trackers do not know, as
             after a restore.

@@ -179,14 +179,14 @@ class Store:
         Args:
             name: The name, without a tag or version.
             body: Bytes, a binary file object, an iterable of chunks, or the ``Path`` of a file or
-                folder. A ``str`` is refused.
+                folder. A ``str`` is refused. A folder leaves out what :meth:`Peer.share` does.
             size: The length that ``body`` must have. No more is read from a file object.
             tag: A tag that moves to the new version in the same step.
             meta: The metadata of the version. Each value is stored as text. The limit is 32 keys
                 and 1,024 bytes.
             expect: Publish only if ``tag``, or else the name, is at this version. 0 expects none.
             keep: The number of newest versions that the name keeps from now on, besides the tagged
-                ones. None leaves that number, which is 16 at first.
+                ones. None leaves that number, and 0 resets it to the cluster's, which is 16.
             deadline_s: The time for the whole call. Without one, the call fails after 10 seconds
                 in which neither trackers nor instances make progress.
 
@@ -198,7 +198,8 @@ class Store:
             TooFewCopies: Too few instances have taken the bytes.
             StoreFull: Too few instances have room.
             LimitReached: The cluster has 100,000 stored versions, or a quota is used up.
-            BadRequest: An argument is invalid, or ``body`` has another length than ``size``.
+            BadRequest: An argument is invalid, ``body`` has another length than ``size``, or a
+                folder has credentials.
             LocalError: The path cannot be read, or has changed during the call.
             Unavailable: No tracker answered, or the cluster has no leader.
             OutcomeUnknown: The reply was lost, so the version may exist, with its copies.
@@ -348,6 +349,8 @@ class Store:
     def status(self, *, deadline_s: Duration | None = None) -> StoreStatus:
         """Return the store's instances and versions, and the files of this instance.
 
+        It asks each instance, and waits up to a second for one that is silent.
+
         Raises:
             Unavailable: No tracker answered, or the cluster has no leader.
         """
@@ -411,6 +414,7 @@ class Store:
 
         Raises:
             NoSource: No instance that answers has the files of a version.
+            Conflict: The directory has the backup of another cluster.
             LocalError: The directory cannot be written, or its disk is full.
             Unavailable: No tracker answered, or the cluster has no leader.
         """
@@ -431,6 +435,7 @@ class Store:
             The number of versions that were loaded.
 
         Raises:
+            Conflict: The trackers were not restored from a backup of that cluster.
             NotFound: The backup lacks the files of a lost version. The others were loaded.
             TooFewCopies: Too few instances have taken the files.
             StoreFull: Too few instances have room.

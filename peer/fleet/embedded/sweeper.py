@@ -100,6 +100,11 @@ class Sweeper:
         finally:
             self._pauses.discard(token)
 
+    def open(self) -> None:
+        """Take the instance's id, as :meth:`Membership.open` does."""
+        with self._lock:
+            self._member.open()
+
     def sweep(self) -> float:
         """Free what may go, and return the pause until the next sweep."""
         with self._lock:

@@ -117,7 +117,7 @@ class Entrance:
         shards = {file.rpartition("/")[0] for file in files}
         parents = {shard.rpartition("/")[0] for shard in shards - self._shards}
         contents = self._layout.stored(entered[0].content).path.parent
-        for place in (*sorted(shards), *parents, contents):
+        for place in (*sorted(shards), *parents, str(contents)):
             self._disk.sync(place)
         self._shards |= shards
 

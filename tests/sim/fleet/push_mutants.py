@@ -82,7 +82,7 @@ _BY_PROMISE = {
     },
     Promise.WHOLE: {
         "one-tag-moves": (
-            PushTable, "_publish", moves_the_first_tag, stories.a_push_moves_the_name_and_its_tags),
+            PushTable, "publish", moves_the_first_tag, stories.a_push_moves_the_name_and_its_tags),
         "commit-without-copies": (
             CopyTable, "is_complete", returns(True), stories.a_copy_is_lost_before_the_commit),
     },

@@ -194,6 +194,8 @@ VALUES: dict[str, Any] = {
     "PublisherList": tracker_raft.PublisherList(
         "models", Signature(1, bytes(8), bytes(32), 1), frozenset({"ab"}), frozenset(), {"cd": 1}
     ),
+    "InstanceStatus": (INSTANCE := peer.InstanceStatus("a", "h:1", True, False, 5)),
+    "StoreStatus": peer.StoreStatus((INSTANCE,), 1, 0, 5, 0, 0),
     "Resolved": peer.Resolved("a", ID, FILE),
     "VersionCopies": tracker_raft.VersionCopies(FILE, 2, 1, (), ("h",), ""),
 }

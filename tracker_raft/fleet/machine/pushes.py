@@ -132,7 +132,11 @@ class PushTable(TimedPart):
             found = history.find(version := wanted.existing)
             if found is None or not found.holds(wanted.content, wanted.meta):
                 raise moved_meanwhile(f"{name}@v{version}")
-        elif history.kept and history.kept[-1].holds(wanted.content, wanted.meta):
+        elif (
+            history.kept
+            and history.kept[-1].holds(wanted.content, wanted.meta)
+            and not self._copies.store_of(f"{name}@v{history.kept[-1].version}")
+        ):
             version = history.kept[-1].version
         elif earlier is not None and not self._is_outnumbered(earlier, history):
             version = earlier.version
@@ -147,6 +151,7 @@ class PushTable(TimedPart):
             self._require_lease(name, wanted.content, _key_of(actor))
         if wanted.without_copies:
             return StagePlan(version, order, lost, [])
+        self._copies.require_storeless(f"{name}@v{version}")
         if wanted.content:
             self._copies.require_room(f"{name}@v{version}")
         return StagePlan(version, order, lost, self._copies.hosts_for.require(wanted))

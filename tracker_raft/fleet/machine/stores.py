@@ -229,9 +229,9 @@ class StoreTable(StatePart):
     # -- what may go ------------------------------------------------------------------------------
 
     def _may_go(self, peer: str, content: bytes) -> bool:
-        if not (demands := self._demands.of_content(content)):
+        if not (kept := [one for one in self._demands.of_content(content) if one.is_kept]):
             return self._is_unnamed(content)
-        return all(peer not in one.chosen and len(one.holding) >= one.copies for one in demands)
+        return all(peer not in one.chosen and len(one.holding) >= one.copies for one in kept)
 
     def _is_unnamed(self, content: bytes) -> bool:
         return not self._registry.names_of(content, 1)

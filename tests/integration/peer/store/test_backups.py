@@ -8,7 +8,7 @@ from waiting import LIMIT_S, wait_until
 
 from peer import NoSource
 from peer.fleet.embedded import backups
-from tracker_raft import LocalError, NotFound, take_backup
+from tracker_raft import Conflict, LocalError, NotFound, take_backup
 
 pytestmark = pytest.mark.full
 
@@ -88,8 +88,10 @@ def test_an_older_copy_of_the_trackers_directory_deletes_no_file(world):
 
 
 def test_a_version_that_goes_during_a_backup_is_still_saved(world, monkeypatch):
-    a, _, c = world.open("abc")
+    a, _ = world.open("ab")
     a.put("n", b"one")
+    a.wait_for_copies(deadline_s=LIMIT_S)
+    (c,) = world.open("c")
     listed_in = backups._listed_in
 
     def replaced_meanwhile(*arguments):
@@ -120,3 +122,23 @@ def test_a_failed_backup_keeps_the_last_and_a_load_names_what_it_lacks(world):
         a.load(world.top / "elsewhere")
     with pytest.raises(LocalError, match="the store's own directory"):
         a.backup(world.top / "a")
+
+
+def test_a_new_founding_neither_overwrites_the_backup_nor_passes_for_restored(world):
+    (a,) = world.open("a", copies=1)
+    a.put("n", b"saved")
+    a.backup(saved := world.top / "saved")
+    last = (saved / "trackers.backup").read_bytes()
+    world.lose("a")
+    world.trackers.lose_disk("t")
+    world.start_tracker()
+    (a,) = world.open("a", copies=1)
+    with pytest.raises(Conflict, match="the backup of another cluster"):
+        a.backup(saved)
+    with pytest.raises(Conflict, match=r"restore .*trackers\.backup first"):
+        a.load(saved)
+    assert (saved / "trackers.backup").read_bytes() == last
+    world.lose("a")
+    world.restore(saved / "trackers.backup")
+    (a,) = world.open("a", copies=1)
+    assert (a.load(saved), a.backup(saved), a.read("n")) == (1, 1, b"saved")

@@ -2,20 +2,23 @@
 
 import os
 import threading
+import time
 from functools import partial
 from pathlib import Path
 
 import psutil
 import pytest
+from fleet.agent_world import running_agent, socket_directory
 from store_world import live_ids
 from waiting import LIMIT_S, wait_until
 
 from peer import NotPushed, Peer, Store, TooFewCopies
-from peer.fleet.embedded import exchange, parcels
+from peer.fleet.embedded import exchange, membership, parcels
 from peer.fleet.embedded.connections import Target
 from peer.tasks import Cancel
 from peer.transfer.protocol.messages import Answered
-from tracker_raft import Forbidden, LocalError, NotFound
+from tracker_raft import Conflict, Forbidden, LocalError, NotFound
+from tracker_raft.fleet.protocol.stores import OpenInstance
 
 pytestmark = pytest.mark.full
 OWN_PLACES = "P2P_STATE", "XDG_"
@@ -53,7 +56,7 @@ def test_the_wait_counts_no_instance_that_does_not_answer(world):
     fill(a)
     a.wait_for_copies(deadline_s=LIMIT_S)
     world.kill("b")
-    assert a.status().lacking == 0
+    assert a.status().lacking == 6
     with pytest.raises(TooFewCopies, match=r"6 of 6 versions .* do not answer: b\."):
         a.wait_for_copies(deadline_s=2)
     world.open("b")
@@ -134,6 +137,48 @@ def test_stores_and_agents_take_nothing_of_each_other(world):
             peer.push(source, "pushed", copies=1, deadline_s=LIMIT_S)
         assert a.read("model") == b"weights"
     assert len(world.files("a")) == 1
+
+
+def test_no_call_of_the_fleet_takes_a_version_out_of_its_store(world):
+    a, b, c = world.open("abc")
+    (source := world.top / "model").write_text("weights")
+    record = a.put("n", source)
+    for copies in (0, 3):
+        with pytest.raises(Conflict, match="the store 'files' keeps 'n@v1'"):
+            world.client.keep("n", copies=copies)
+    with (
+        socket_directory() as sockets,
+        running_agent(world.top / "agent", world.client, sockets / "agent"),
+        Peer(world.node, agent=False) as peer,
+    ):
+        wait_until(lambda: len([*world.client.agents()]) == 4, "the agent is listed")
+        with pytest.raises((Conflict, NotPushed), match="the store 'files' keeps 'n@v1'"):
+            peer.push(source, "n@v1", copies=1, deadline_s=LIMIT_S)
+        assert peer.push(source, "n", copies=1, deadline_s=LIMIT_S).record.version == 2
+    assert (c.status().versions, b.read("n@v1")) == (1, b"weights")
+    settle(world, [record])
+
+
+def test_a_placement_that_no_agent_takes_pins_no_spare_copy(world):
+    a, _, _ = world.open("abc")
+    record = a.put("n", b"data")
+    world.client.place("n", copies=1)
+    a.drain(drained := world.holders(record)[0], deadline_s=LIMIT_S)
+    wait_until(lambda: not world.files(drained), "its copy is freed")
+
+
+def test_an_instance_is_opened_once_although_its_status_is_read_at_its_start(world, monkeypatch):
+    ask, opened = membership.ask, []
+
+    def slow(client, operation, *more):
+        if isinstance(operation, OpenInstance):
+            opened.append(operation)
+            time.sleep(0.1)
+        return ask(client, operation, *more)
+
+    monkeypatch.setattr(membership, "ask", slow)
+    world.open("a")
+    assert len(opened) == 1
 
 
 def test_the_last_start_has_the_id_and_the_earlier_one_keeps_its_files(world):

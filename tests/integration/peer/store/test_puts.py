@@ -9,13 +9,23 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
+from ports import free_pair
 from waiting import LIMIT_S, wait_until
 
 from peer import Cancelled, Peer, Store, StoreFull, TooFewCopies
 from peer.assembly.fetching_peer import parts_of
 from peer.fleet.embedded import exchange, handover
+from peer.fleet.embedded.time_limit import TimeLimit
 from peer.fleet.store.disk import Disk
-from tracker_raft import BadRequest, Conflict, LocalError, NotFound
+from tracker_raft import (
+    BadRequest,
+    Conflict,
+    LocalError,
+    NotFound,
+    TrackerNode,
+    Unavailable,
+    new_secret,
+)
 
 pytestmark = pytest.mark.full
 MIB = 1 << 20
@@ -44,7 +54,7 @@ def test_every_kind_of_body_gives_the_same_version_on_two_instances(world):
 def test_a_folder_is_stored_whole(world):
     a, b, c = world.open("abc")
     files = {f"part{n % 7}/file{n}": noise(n % 5 * 300, n % 50) for n in range(700)}
-    files |= {".env": b"KEY=1", ".p2pignore": b"*", "large": noise(MIB + 1)}
+    files |= {".hidden": b"too", "large": noise(MIB + 1)}
     for path, data in files.items():
         (place := world.top / "site" / path).parent.mkdir(parents=True, exist_ok=True)
         place.write_bytes(data)
@@ -56,6 +66,33 @@ def test_a_folder_is_stored_whole(world):
         b.open("site")
     with Peer(world.node) as other:
         assert (other.fetch("site", world.top / "copy").path / "large").stat().st_size == MIB + 1
+
+
+def test_the_secrets_in_a_folder_stay_at_home(world):
+    a, b = world.open("ab")
+    secret = world.trackers.common["secret"]
+    (top := world.top / "project/.git").mkdir(parents=True)
+    for path, text in {".git/HEAD": "main", ".env": "KEY=1", "key": secret, "page": "hi"}.items():
+        (top.parent / path).write_text(text)
+    with pytest.raises(BadRequest, match=r"has credentials: \.env.* list them in .*\.p2pignore"):
+        a.put("n", top.parent)
+    (top.parent / ".p2pignore").write_text(".env\n")
+    a.put("n", top.parent)
+    assert [one.path for one in b.list_files("n").files] == [".p2pignore", "page"]
+    assert b.read(a.put("m", top.parent / ".env")) == b"KEY=1"
+
+
+def test_a_put_before_the_founding_blames_the_trackers(tmp_path):
+    ports = {me: free_pair() for me in "ab"}
+    members = {me: f"127.0.0.1:{port + 1}" for me, port in ports.items()}
+    own = {"data_dir": tmp_path / "tracker", "listen": f"127.0.0.1:{ports['a']}", "http": "off"}
+    with (
+        TrackerNode("a", members=members, secret=new_secret(), **own) as node,
+        Store(node, tmp_path / "files", name="files") as store,
+        pytest.raises(Unavailable) as raised,
+    ):
+        store.put("n", b"data", deadline_s=1)
+    assert not isinstance(raised.value, TooFewCopies)
 
 
 def test_a_put_returns_only_after_the_syncs_and_nobody_sees_it_before(world, monkeypatch):
@@ -118,6 +155,11 @@ def test_writers_of_one_name_all_succeed_and_one_condition_wins(world):
     assert [one.version for one in world.client.versions("n")] == [36]
 
 
+def unrewound():
+    (file := io.BytesIO()).write(b"data")
+    return file
+
+
 def failing():
     yield noise(3 * MIB)
     raise ConnectionResetError("the client has gone")
@@ -128,6 +170,8 @@ def failing():
     [
         (lambda: "text", None, TypeError, r"text.encode\(\) or Path"),
         (lambda: io.StringIO("text"), None, TypeError, "with 'rb'"),
+        (dict, None, TypeError, "dict"),
+        (unrewound, None, BadRequest, r"seek\(0\)"),
         (lambda: 7, None, TypeError, "int"),
         (failing, None, ConnectionResetError, "has gone"),
         (lambda: io.BytesIO(b"abc"), 4, BadRequest, "only 3 bytes"),
@@ -232,6 +276,22 @@ def test_the_bytes_of_a_running_put_stay_and_those_that_were_freed_count_no_more
     monkeypatch.setattr(type(a.client), "_write", late)
     assert world.holders(a.put("n", b"data", deadline_s=LIMIT_S)) == "ab"
     assert confirmed[0] < confirmed[-1]
+
+
+def test_a_put_that_has_waited_long_for_its_turn_outlasts_a_freed_neighbour(world, monkeypatch):
+    a, _ = world.open("ab")
+    a.put("old", b"old")
+    write = type(a.client)._write
+
+    def late(client, operation, deadline_s):
+        monkeypatch.undo()
+        world.client.remove("old")
+        wait_until(lambda: len(world.files("a") + world.files("b")) == 2, "the fences change")
+        monkeypatch.setattr(TimeLimit, "is_over", True)
+        return write(client, operation, deadline_s)
+
+    monkeypatch.setattr(type(a.client), "_write", late)
+    assert world.holders(a.put("n", b"data")) == "ab"
 
 
 def test_a_full_store_refuses_and_still_reads_removes_and_frees(world):

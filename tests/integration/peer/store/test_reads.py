@@ -116,6 +116,17 @@ def test_a_read_that_waits_goes_on_with_the_next_version(world):
     assert moved == b"new" and isinstance(removed, NotFound)
 
 
+def test_an_open_file_whose_version_is_freed_reports_no_loss(world):
+    (a,) = world.open("a", copies=1)
+    a.put("n", DATA)
+    (b,) = world.open("b", copies=1)
+    with b.open("n") as file:
+        a.remove("n")
+        wait_until(lambda: not world.files("a"), "it is freed")
+        with pytest.raises(NotFound, match="n@v1 was dropped or removed while it was open"):
+            file.read()
+
+
 def test_reads_of_a_lost_version_and_stalled_streams_hold_up_no_others(world):
     (a,) = world.open("a", copies=1)
     a.put("lost", b"lost")

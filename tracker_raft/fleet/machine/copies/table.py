@@ -35,6 +35,7 @@ from tracker_raft.fleet.machine.legacy.eviction8 import Eviction8
 from tracker_raft.fleet.machine.legacy.eviction9 import Eviction9
 from tracker_raft.fleet.machine.pushed_versions import PushedVersions
 from tracker_raft.fleet.protocol import copies as ops
+from tracker_raft.fleet.protocol.agents import STORE_LABEL, parse_labels
 from tracker_raft.machine.access.namespaces import NamespaceTable, View
 from tracker_raft.machine.names.registry import Registry
 from tracker_raft.machine.snapshot.digest import Digest
@@ -332,9 +333,10 @@ class CopyTable:
 
     def keep(self, wanted: ops.KeepVersion, now_ms: int) -> dict[str, Any]:
         """Set how many copies of a version the cluster keeps, where 0 ends the request. Raises
-        :class:`NotFound` or :class:`LimitReached`."""
+        :class:`NotFound`, :class:`Conflict` or :class:`LimitReached`."""
         self.follow_names(now_ms)
         key = self._registry.by_name(wanted.name).versioned, KEPT
+        self.require_storeless(key[0])
         if not wanted.copies:
             self.demands.drop(key)
             self.checks.settle(key[0])
@@ -343,6 +345,23 @@ class CopyTable:
         self.require_room(key[0])
         self.demand(replace(wanted, name=key[0]))
         return self.copies_of(wanted.name)
+
+    def store_of(self, versioned: str) -> str:
+        """Return the :class:`peer.Store` that keeps a version, or ""."""
+        demand = self.demands.all.get((versioned, KEPT))
+        if demand is None or not self._features.stores:
+            return ""
+        return parse_labels(demand.on).get(STORE_LABEL, "")
+
+    def require_storeless(self, versioned: str) -> None:
+        """Raise :class:`Conflict` if a store keeps a version. A version has one request for copies,
+        so another one would take it out of its store."""
+        if store := self.store_of(versioned):
+            raise Conflict(
+                f"the store {store!r} keeps {versioned!r} until it is removed; nothing was "
+                f"changed. For another number of copies, put it again with that 'copies'. To bring "
+                f"it to agents too, use 'place'"
+            )
 
     def require_room(self, versioned: str) -> None:
         """Raise :class:`LimitReached` if keeping this version would exceed the limit on kept

@@ -104,7 +104,7 @@ def test_an_exception_in_serving_one_peer_stays_with_its_connection(
     monkeypatch.setattr(messages, "parse", parse)
     monkeypatch.setattr(UploadConnection, "_answer", answer)
     right = {"protocol": 1, "peer": "p", "content": content, "first": 0, "count": 1, "requests": []}
-    right["parts"] = [b""]
+    right |= {"parts": [b""], "store": "s", "name": "n", "manifest_bytes": 100}
     asked = {key: value for key, value in right.items() if (word, key) in FIELDS}
     before = sum(BOUNDARY.counts.values())
     with Asker(address) as honest, Asker(address) as evil:

@@ -287,7 +287,7 @@ def test_tables_that_are_written_are_remembered_no_more() -> None:
     left += "+check_offers_passed+awaited+late+times_late+races+race_times+late_racers+copy_rate"
     left += "+spares+paces+turns+preheats+last_good+rollout_backlogs+rollout_hosts+releases"
     left += "+agents_to_review+rollout_slice+soaks+origins+origin_parts+listings"
-    left += "+publishers+backed_up"
+    left += "+publishers+backed_up+instances"
     assert repr(cursor) == f"<SnapshotCursor applied=5 left={left} kept=0>"
 
     driver.ok(publish("zz", "z"))
