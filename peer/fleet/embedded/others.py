@@ -84,7 +84,12 @@ class Others:
     def _get(self, use: Use, request: Operation, bytes_max: int) -> memoryview:
         ticket = self._tickets.of(self._content) if self._tickets else b""
         shown = ticket and messages.encode_request(0, ShowTicket(self._content, ticket))
-        return use.payload(use.ask(request, shown), bytes_max)
+        try:
+            return use.payload(use.ask(request, shown), bytes_max)
+        except messages.Answered as answer:
+            if self._tickets and isinstance(answer.error, NotFound):  # its signer may be revoked
+                self._tickets.refused(self._content, ticket)
+            raise
 
     def _from_any[T](self, talk: Callable[[bool, Use], T], limit: TimeLimit) -> T:
         connections, pause_s, reasons = self._instance.connections, 0.0, dict[str, str]()

@@ -88,9 +88,11 @@ class Dialler(NamedTuple):
             try:
                 return messages.parse_reply(1, link.receive_frame()).get("complete") is True
             except messages.Answered as answer:
-                if isinstance(answer.error, NotFound):
-                    return False
-                raise
+                if not isinstance(answer.error, NotFound):
+                    raise
+                if self.tls is not None:  # its signer may be revoked
+                    self.tls.tickets.refused(content, ticket)
+                return False
 
 
 class _Census:

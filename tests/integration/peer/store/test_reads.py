@@ -8,9 +8,11 @@ import shutil
 import pytest
 from waiting import LIMIT_S, wait_until
 
-from peer import AsyncStore, NoSource
+from peer import AsyncStore, NoSource, Peer
 from peer.fleet.embedded import parcels
 from tracker_raft import NotFound, Unavailable
+from tracker_raft.client.swarm_client import SwarmClient
+from tracker_raft.identity.tickets import TICKET_BYTES
 
 pytestmark = pytest.mark.full
 PIECE = 512 * 1024
@@ -114,6 +116,19 @@ def test_a_read_that_waits_goes_on_with_the_next_version(world):
 
     moved, removed = asyncio.run(main())
     assert moved == b"new" and isinstance(removed, NotFound)
+
+
+def test_a_refused_ticket_is_replaced(world):
+    """That happens to each ticket of a tracker that is replaced."""
+    (a,) = world.open("a", copies=1)
+    record = a.put("n", b"data")
+    world.join("publisher")
+    (b,) = world.open("b", copies=1)
+    SwarmClient(b.client).tickets.keep(record.content, bytes(TICKET_BYTES))
+    assert b.read("n", deadline_s=LIMIT_S) == b"data"
+    with Peer(world.node, **world.options) as peer:
+        SwarmClient(peer.client).tickets.keep(record.content, bytes(TICKET_BYTES))
+        assert peer.wait_for_copies(record, 1, poll_s=0.05, deadline_s=LIMIT_S)
 
 
 def test_an_open_file_whose_version_is_freed_reports_no_loss(world):
