@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import shlex
 import sys
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import asdict, replace
+from itertools import chain, islice
 from typing import Any
 
 import click
@@ -15,7 +16,13 @@ from peer.cli.checks import check_name_or_id, checked
 from peer.cli.search import matching, nothing_found, pattern_option
 from peer.fleet.cli.names import ReleaseColumn, placement_warnings, placements_of, uses
 from peer.origins.cli_names import bound_names, origin_json, origin_row, unbound
-from tracker_raft.cli.common import check_no_path, emit_json, json_option, prefix_argument
+from tracker_raft.cli.common import (
+    check_no_path,
+    emit_json,
+    emit_json_list,
+    json_option,
+    prefix_argument,
+)
 from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.cli.value_types import VersionNumber, time_option
 from tracker_raft.client.tracker_client import TrackerClient
@@ -111,18 +118,20 @@ def ls(
 ) -> None:
     asked, settings, search = prefix, cluster_meant(trackers), None
     with TrackerClient(settings=settings) as client:
+        records: Iterable[FileRecord]
         if "@" in prefix:
             with _naming_folder(prefix, trackers):
-                records, bound = [client.lookup(prefix, level=level)], []
-            prefix, versions = records[0].name, True
+                found = client.lookup(prefix, level=level)
+            records, bound, prefix, versions = [found], [], found.name, True
         else:
-            records = [*client.files(prefix, match="" if inside else match, level=level)]
+            records = client.files(prefix, match="" if inside else match, level=level)
             bound = bound_names(client, prefix, level)
             if versions:
-                records = [one for file in records for one in _versions(client, file.name, level)]
+                records = (one for file in records for one in _versions(client, file.name, level))
         if inside:
             from peer.cli.inside import Inside  # a list of names needs no peer
 
+            records = [*records]
             search = Inside(
                 client,
                 settings,
@@ -133,24 +142,25 @@ def ls(
                 is_exact=versions,
             )
         if inside or "@" in asked:
-            records = matching(records, match)
-        bound = matching(bound, match)
-        copies = _Copies(client, prefix, records, level, each_version=versions)
-        releases = ReleaseColumn(client.all_releases(prefix, level=level) if versions else {})
-    if as_json:
-        found = [{**one.to_dict(), **copies.json(one), **releases.json(one)} for one in records]
-        found += map(origin_json, bound)
-        emit_json(found if search is None else {"names": found, **search.json()})
-    elif search is not None and search.files:
-        if records or bound:
-            _print_names(records, bound, copies, releases, versions=versions)
-            echo()
-        search.print()
-    elif (prefix or match) and not records and not bound:
-        hint = "" if match else _path_hint(asked, trackers)
-        echo_lines(filter(None, [*nothing_found(asked, match, is_inside=inside), hint]), err=True)
-    else:
-        _print_names(records, bound, copies, releases, versions=versions)
+            records = matching([*records], match)
+        listing = _Listing(
+            client, prefix, records, matching(bound, match), level, versions=versions
+        )
+        if as_json and search is None:
+            emit_json_list(listing.json())
+        elif as_json and search is not None:
+            emit_json({"names": [*listing.json()], **search.json()})
+        elif search is not None and search.files:
+            if listing:
+                listing.print()
+                echo()
+            search.print()
+        elif (prefix or match) and not listing:
+            hint = "" if match else _path_hint(asked, trackers)
+            said = nothing_found(asked, match, is_inside=inside)
+            echo_lines(filter(None, [*said, hint]), err=True)
+        else:
+            listing.print()
     if search is not None:
         search.require_complete()
 
@@ -175,32 +185,47 @@ def _naming_folder(text: str, trackers: str | None) -> Iterator[None]:
         raise
 
 
-def _print_names(
-    records: Sequence[FileRecord],
-    bound: Sequence[OriginState],
-    copies: _Copies,
-    releases: ReleaseColumn,
-    *,
-    versions: bool,
-) -> None:
-    rows: list[tuple[str, ...]] = [
-        (record.name, f"v{record.version}", size(record.size), record.content.hex()[:16])
-        for record in records
-    ]
-    heads: tuple[str, ...] = ("name", "version", "size", "content")
-    notes = [", ".join(filter(None, [_notes(one), *copies.notes(one)])) for one in records]
-    if bound or any(notes):
-        heads = (*heads, "notes")
-        rows = [(*row, note) for row, note in zip(rows, notes, strict=True)]
-        rows += map(origin_row, bound)
-    for head, cell in {"release": releases.cell, **_ABOUT}.items() if versions else ():
-        if any(cells := [*map(cell, records)]):
-            heads = (*heads, head)
-            cells += [""] * len(bound)
-            rows = [(*row, one) for row, one in zip(rows, cells, strict=True)]
-    print_table(heads, rows)
-    if len(records) > CONTENTS_MAX:
-        echo(f"'no copy' was checked for the first {CONTENTS_MAX} rows; give a PREFIX", err=True)
+class _Listing:
+    """The rows of ``ls``, for one output. It reads ``records`` meanwhile, and keeps only the first
+    ones in memory."""
+
+    def __init__(
+        self,
+        client: TrackerClient,
+        prefix: str,
+        records: Iterable[FileRecord],
+        bound: Sequence[OriginState],
+        level: Level,
+        *,
+        versions: bool,
+    ) -> None:
+        self._first = [*islice(rest := iter(records), CONTENTS_MAX + 1)]
+        self._records, self._bound = chain(self._first, rest), bound
+        self._copies = _Copies(client, prefix, self._first, level, each_version=versions)
+        self._releases = ReleaseColumn(client.all_releases(prefix, level=level) if versions else {})
+        self._about = {"release": self._releases.cell, **_ABOUT} if versions else {}
+
+    def __bool__(self) -> bool:
+        return bool(self._first or self._bound)
+
+    def json(self) -> Iterator[dict[str, Any]]:
+        for one in self._records:
+            yield {**one.to_dict(), **self._copies.json(one), **self._releases.json(one)}
+        yield from map(origin_json, self._bound)
+
+    def print(self) -> None:
+        optional, empty = ("notes", *self._about), [""] * len(self._about)
+        rows = chain(map(self._row, self._records), ((*origin_row(o), *empty) for o in self._bound))
+        print_table(("name", "version", "size", "content", *optional), rows, optional=optional)
+        if len(self._first) > CONTENTS_MAX:
+            said = f"'no copy' was checked for the first {CONTENTS_MAX} rows; give a PREFIX"
+            echo(said, err=True)
+
+    def _row(self, record: FileRecord) -> tuple[str, ...]:
+        notes = ", ".join(filter(None, [_notes(record), *self._copies.notes(record)]))
+        about = (cell(record) for cell in self._about.values())
+        content = record.content.hex()[:16]
+        return record.name, f"v{record.version}", size(record.size), content, notes, *about
 
 
 def _time(record: FileRecord) -> str:

@@ -14,6 +14,7 @@ import json
 import os
 import select
 import sys
+from collections.abc import Iterable
 from pathlib import Path, PurePath
 from typing import TYPE_CHECKING, Any
 
@@ -39,6 +40,7 @@ from tracker_raft.support.output.escape import shown
 from tracker_raft.support.output.printing import (
     echo,
     echo_json,
+    echo_json_list,
     print_traceback,
     set_up,
     with_typed_options,
@@ -192,6 +194,11 @@ def error_text(error: BaseException, command: str | None = None) -> str:
 def emit_json(value: Any) -> None:
     """Print ``value`` as one line of JSON on stdout; bytes as hex, paths as text."""
     echo_json(json.dumps(value, default=_json_default))
+
+
+def emit_json_list(values: Iterable[Any]) -> None:
+    """Print a list as :func:`emit_json` does, but keep only the text of its items in memory."""
+    echo_json_list(map(json.JSONEncoder(default=_json_default).encode, values))
 
 
 def _json_default(value: Any) -> Any:

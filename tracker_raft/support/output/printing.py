@@ -11,7 +11,8 @@ import logging
 import sys
 import threading
 import traceback
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from itertools import batched
 from types import TracebackType
 
 import click
@@ -23,6 +24,8 @@ from tracker_raft.support.system.late_imports import LATE_IMPORT
 LIBRARIES = ("tracker_raft", "peer")
 WIDTH_UNKNOWN = 1_000_000
 """The line width assumed for output to a file or a pipe, so that everything fits."""
+LINES_AT_ONCE = 1_000
+"""The number of rows of a long output that share one write."""
 COMPLETER = f"{__name__}.completer"
 """The key in click's ``meta`` of the function that adds the user's options to suggested commands
 (:func:`with_typed_options`)."""
@@ -60,19 +63,34 @@ def echo_json(line: str, *, err: bool = False) -> None:
     click.echo(line, err=err)
 
 
+def echo_json_list(items: Iterable[str]) -> None:
+    """Print texts from ``json.dumps`` as one line with their list. Nothing is printed if ``items``
+    raises."""
+    parts = [", ".join(some) for some in batched(items, LINES_AT_ONCE, strict=False)]
+    for at, part in enumerate(parts or [""]):
+        click.echo(f"{', ' if at else '['}{part}", nl=False)
+    click.echo("]")
+
+
 def print_table(
-    columns: Sequence[str], rows: Iterable[Sequence[object]], *, spare: Sequence[str] = ()
+    columns: Sequence[str],
+    rows: Iterable[Sequence[object]],
+    *,
+    spare: Sequence[str] = (),
+    optional: Collection[str] = (),
 ) -> None:
-    """Print aligned columns with uncut cells.
+    """Print aligned columns with uncut cells. Nothing is printed if ``rows`` raises.
 
     ``spare``: columns that may be omitted, in this order, until the rows fit the terminal. A last
     line names them. A file or a pipe gets all columns, unless ``COLUMNS`` sets its width.
+    ``optional``: columns that are omitted if all their cells are empty.
     """
     with LATE_IMPORT:
         import shutil
-    room = shutil.get_terminal_size((WIDTH_UNKNOWN, 0)).columns
-    lines, left_out = aligned(columns, rows, room, spare)
-    echo_lines(lines)
+    table = _Table(columns, rows, optional)
+    left_out = table.narrow(shutil.get_terminal_size((WIDTH_UNKNOWN, 0)).columns, spare)
+    for some in batched(table.lines(), LINES_AT_ONCE, strict=False):
+        click.echo("\n".join(map(shown, some)))
     if left_out:
         echo(f"left out on this narrow terminal: {', '.join(left_out)}")
 
@@ -82,23 +100,46 @@ def aligned(
 ) -> tuple[list[str], list[str]]:
     """The lines of a table that fits into ``room`` characters, if omitting ``spare`` columns is
     enough; and the omitted columns."""
-    table = [tuple(columns), *(tuple(map(shown, row)) for row in rows)]
-    widths = {name: max(len(row[at]) for row in table) for at, name in enumerate(columns)}
-    left_out = list[str]()
-    for name in spare:
-        if sum(widths.values()) + 2 * (len(widths) - 1) <= room:
-            break
-        del widths[name]
-        left_out.append(name)
-    lines = [
-        "  ".join(
-            cell.ljust(widths[name])
-            for name, cell in zip(columns, row, strict=True)
-            if name in widths
-        ).rstrip()
-        for row in table
-    ]
-    return lines, [name for name in columns if name in left_out]
+    table = _Table(columns, rows)
+    left_out = table.narrow(room, spare)
+    return [*table.lines()], left_out
+
+
+class _Table:
+    """Escaped cells. A listing may have millions, so each row is one text with a tab between its
+    cells, which no escaped cell contains."""
+
+    def __init__(
+        self,
+        columns: Sequence[str],
+        rows: Iterable[Sequence[object]],
+        optional: Collection[str] = (),
+    ) -> None:
+        self._columns, self._rows = columns, ["\t".join(columns)]
+        widest = [0] * len(columns)
+        for row in rows:
+            self._rows.append("\t".join(cells := [*map(shown, row)]))
+            widest = [*map(max, widest, map(len, cells), strict=True)]
+        self._widths = {
+            name: max(width, len(name))
+            for name, width in zip(columns, widest, strict=True)
+            if width or name not in optional
+        }
+
+    def narrow(self, room: int, spare: Sequence[str]) -> list[str]:
+        """Omit ``spare`` columns until the lines fit into ``room``, and return those."""
+        widths, left_out = self._widths, set[str]()
+        for name in spare:
+            if sum(widths.values()) + 2 * (len(widths) - 1) <= room:
+                break
+            del widths[name]
+            left_out.add(name)
+        return [name for name in self._columns if name in left_out]
+
+    def lines(self) -> Iterator[str]:
+        places = ((at, self._widths.get(name)) for at, name in enumerate(self._columns))
+        line = "  ".join(f"{{{at}:<{width}}}" for at, width in places if width is not None)
+        return (line.format(*row.split("\t")).rstrip() for row in self._rows)
 
 
 # -- output of Python itself ----------------------------------------------------------------------
