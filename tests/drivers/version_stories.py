@@ -1110,3 +1110,9 @@ def agents_name_a_store(log):
     log.register("b")
     log.write(AddPlacement(STABLE), AddPlacement(STABLE, on="p2p-cluster/store=files"))
     log.wait(100, HOUR_MS)
+
+
+@story(11)
+def kept_version_selects_the_label_of_a_store(log):
+    log.release(1)
+    log.write(KeepVersion("m@v1", 1, "p2p-cluster/store=files"), KeepVersion("m@v1", 2))

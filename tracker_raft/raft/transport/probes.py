@@ -60,11 +60,7 @@ async def _ask(links: ProbeHost, node: str, address: Address, me: NodeHello) -> 
     """Send a hello and read the answer. A node that does not know this one is shown the
     configuration."""
     limit = attested.BYTES_MAX
-    tls = links.tls.dial(node)
-    name = None if tls is None else ""
-    reader, writer = await sockets.dial(
-        address, lambda made: asyncio.open_connection(sock=made, ssl=tls, server_hostname=name)
-    )
+    reader, writer = await sockets.streams(address, links.tls.dial(node))
     try:
         links.tls.require(writer.transport, node)
         writer.write(wire.encode(me.to_wire(links.config.cluster), limit))

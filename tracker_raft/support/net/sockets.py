@@ -72,13 +72,37 @@ async def connect[Made: asyncio.BufferedProtocol](
 ) -> Made:
     """Connect with the options of :func:`prompt`, and by TLS if ``tls`` is given. Raises
     ``OSError`` when no address accepts, :class:`ssl.SSLError` when the handshake fails."""
-    return await dial(address, lambda endpoint: _open(factory, endpoint, tls))
+    return await _dial(address, lambda endpoint: _open(factory, endpoint, tls))
 
 
-async def dial[Made](address: Address, opened: Callable[[socket.socket], Awaitable[Made]]) -> Made:
+async def streams(
+    address: Address, tls: ssl.SSLContext | None = None
+) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+    """Connect as :func:`connect` does, and return asyncio's streams."""
+
+    async def opened(endpoint: socket.socket) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+        # A cancelled open_connection(ssl=) leaves its transport running, to end TLS politely.
+        reader, writer = await asyncio.open_connection(sock=endpoint)
+        if tls is not None:
+            clear = writer.transport
+            try:
+                await writer.start_tls(tls)
+            except BaseException:
+                clear.abort()
+                raise
+        return reader, writer
+
+    return await _dial(address, opened)
+
+
+async def _dial[Made](address: Address, opened: Callable[[socket.socket], Awaitable[Made]]) -> Made:
     """Connect to each address of the host in turn, until ``opened`` succeeds with the socket.
     Raises the last ``OSError``, but a refusal only if all refuse: it proves that a process is
-    gone."""
+    gone.
+
+    If ``opened`` fails, it must have closed its transport. The loop would otherwise refuse each
+    later socket that gets the same descriptor.
+    """
     loop = asyncio.get_running_loop()
     problem: OSError | None = None
     for family, target in await _resolve(address):

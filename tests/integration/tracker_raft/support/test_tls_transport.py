@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import gc
+import itertools
 import random
 import select
 import socket
@@ -11,6 +12,7 @@ import ssl
 import struct
 import warnings
 from collections.abc import Callable, Coroutine
+from contextlib import ExitStack
 from typing import Any
 
 import pytest
@@ -287,3 +289,44 @@ def test_a_connection_that_was_reset_before_its_handshake_is_closed() -> None:
         gc.collect()
     assert sock.fileno() == -1
     assert said == []
+
+
+@pytest.mark.parametrize("as_streams", [False, True])
+def test_a_dial_that_is_cancelled_at_any_turn_leaves_its_descriptor_usable(authorities, as_streams):
+    """Broken: after a probe has timed out, a tracker accepts no connection for half a minute."""
+    ends = Ends(authorities)
+
+    async def dial(address):
+        if as_streams:
+            _, writer = await sockets.streams(address, ends.context)
+            writer.transport.abort()
+        else:
+            (await sockets.connect(App, address, ends.context)).made.result().abort()
+
+    async def story():
+        loop, accepted = asyncio.get_running_loop(), []
+
+        def serve():
+            accepted.append(TlsTransport(ends.server, App(), lambda _: None, server_side=True))
+            return accepted[-1]
+
+        async with await loop.create_server(serve, "127.0.0.1") as server:
+            address = Address(*server.sockets[0].getsockname())
+            try:
+                for turns in itertools.count():
+                    dialling = asyncio.create_task(dial(address))
+                    for _ in range(turns):
+                        await asyncio.sleep(0)
+                    if not dialling.cancel():
+                        dialling.result()
+                        return turns
+                    await asyncio.wait([dialling])
+                    with ExitStack() as opened:
+                        for _ in range(10):  # these get the lowest free descriptors
+                            loop.remove_reader(opened.enter_context(socket.socket()))
+            finally:
+                await asyncio.sleep(0)
+                for one in accepted:
+                    one.abort()
+
+    assert asyncio.run(asyncio.wait_for(story(), WAIT_S)) > 3
