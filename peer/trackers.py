@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TypeAlias
+from typing import Protocol, TypeAlias, runtime_checkable
 
 from tracker_raft.client.core_client import CoreClient
 from tracker_raft.errors import (
@@ -38,3 +38,16 @@ def serve_all_users(trackers: Trackers) -> bool:
 def known_founding_of(trackers: Trackers) -> KnownFounding:
     """Return the client's memory of its founding."""
     return trackers._requester.founding
+
+
+@runtime_checkable
+class _Node(Protocol):
+    """It stands for :class:`~tracker_raft.TrackerNode`, which this package does not import."""
+
+    @property
+    def id(self) -> str: ...
+
+
+def embedded_id(given: object) -> str | None:
+    """Return the id of the tracker that a user has given, if that is a ``TrackerNode``."""
+    return given.id if isinstance(given, _Node) else None

@@ -27,11 +27,13 @@ KILL_TRACKERS = (
 )
 """The fleet's tests that kill trackers under load. Each run needs them."""
 GUARD_THE_LIBRARY = (
+    "tests/integration/peer/fleet/embedded/",
     "tests/integration/peer/fleet/fetching/test_without_trackers.py",
     "tests/interop/fleet/test_golden_copies.py",
     "tests/interop/fleet/test_golden_turns.py",
 )
-"""Each run needs these too: a fetch works without trackers, and every tracker replays old logs."""
+"""Each run needs these too: ``Store`` is part of the library, a fetch works without trackers, and
+every tracker replays old logs."""
 EVERY_CASE = "tests/chaos/", "tests/compat/test_data_of_"
 PAGES = "docs/safety.md", "docs/fleet/safety.md"
 """The pages with promises. Each ends with a table of their tests."""

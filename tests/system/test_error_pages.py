@@ -65,6 +65,8 @@ def is_internal(cls: type) -> bool:
 
 
 def page_of(cls: type) -> str:
+    if cls.__module__.startswith("peer.fleet.embedded."):  # Store is part of the library
+        return LIBRARY
     is_fleets = {"fleet", "origins", "gateways"} & {*cls.__module__.split(".")}
     return FLEET if is_fleets or cls.__name__ in ONLY_IN_FLEETS else LIBRARY
 

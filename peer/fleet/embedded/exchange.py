@@ -97,18 +97,17 @@ class Keeper:
         if not member.has_opened:
             raise Busy("it has not reached the trackers yet")
 
-        def supply(numbers: Sequence[int]) -> Iterator[memoryview]:
+        def supply(pieces: Supply, numbers: Sequence[int]) -> Iterator[memoryview]:
             nonlocal has_begun
-            assert not isinstance(source, Staging)
             has_begun = True
-            return source(numbers)
+            return pieces(numbers)
 
         take = partial(
             self._store.intake.take,
             manifest,
             encoded,
             (member.mark, name),
-            source if isinstance(source, Staging) else supply,
+            source if isinstance(source, Staging) else partial(supply, source),
             is_verified=is_verified,
         )
         try:

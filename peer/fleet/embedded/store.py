@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from functools import partial
 from pathlib import Path
-from typing import Final, NoReturn, Protocol, Self, runtime_checkable
+from typing import Final, NoReturn, Self
 
 from peer.content.manifest import Manifest
 from peer.fetching.calls import text_of
@@ -19,6 +19,7 @@ from peer.fleet.embedded.results import StoreStatus
 from peer.fleet.store.reserve import reserve_of
 from peer.peer import Peer
 from peer.reading.file_object import VersionFile, buffered
+from peer.trackers import embedded_id
 from tracker_raft.client.base import AddressesOrCluster
 from tracker_raft.client.references import Reference
 from tracker_raft.client.tracker_client import TrackerClient
@@ -35,14 +36,6 @@ WAIT_S: Final = 600.0
 """The default time limit of the calls that wait for copies."""
 LOOK_S: Final = 10.0
 """The interval at which an instance checks the sizes and times of its files."""
-
-
-@runtime_checkable
-class _Node(Protocol):
-    """It stands for :class:`~tracker_raft.TrackerNode`, which this package does not import."""
-
-    @property
-    def id(self) -> str: ...
 
 
 @checked_methods
@@ -116,7 +109,7 @@ class Store:
         settings: Settings | None = None,
     ) -> None:
         self._copies = check_int("copies", copies, 1, KEPT_COPIES_MAX)
-        own = trackers.id if id is None and isinstance(trackers, _Node) else id
+        own = embedded_id(trackers) if id is None else id
 
         def make_peer(peer_id: str) -> Peer:
             return Peer(

@@ -148,6 +148,14 @@ class Disk:
 
     # -- writing ----------------------------------------------------------------------------------
 
+    def open_new(self, place: Place) -> int:
+        """Create a file for :meth:`write`, and return a descriptor that the caller closes."""
+        return self.open(place, os.O_WRONLY | os.O_CREAT | os.O_EXCL)
+
+    def write(self, fd: int, data: memoryview) -> int:
+        """Append the start of ``data`` to a new file, and return the number of those bytes."""
+        return os.write(fd, data)
+
     def replace(
         self,
         place: Place,

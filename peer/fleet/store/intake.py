@@ -68,13 +68,13 @@ class Staging:
         """Create a file, and return its path. What ``chunks`` raises passes through."""
         path, offset, begun = f"{self.place}/{name}", 0, 0
         with self._intake.writing():
-            fd = self._intake.disk.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL)
+            fd = self._intake.disk.open_new(path)
         try:
             for chunk in chunks:
                 self.claim(self.written + len(chunk))
                 with self._intake.writing():
                     while chunk:
-                        count = os.write(fd, chunk)
+                        count = self._intake.disk.write(fd, chunk)
                         chunk, offset = chunk[count:], offset + count
                         self.written += count
                     if offset - begun >= WRITEBACK_BYTES:

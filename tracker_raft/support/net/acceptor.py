@@ -209,10 +209,10 @@ class Acceptor:
         connection.setblocking(False)
         pending = PendingConnection(self, connection)
         source = self._local_users.source_of(connection, source)
+        # By number: with the socket, asyncio formats it for an error that nobody sees.
+        self._loop.add_reader(connection.fileno(), pending.first_byte)  # first, as it may fail
         pending.place, victim = self.admission.admit(source, self._loop.time(), pending)
         self._waiting[connection] = pending
-        # By number: with the socket, asyncio formats it for an error that nobody sees.
-        self._loop.add_reader(connection.fileno(), pending.first_byte)
         if victim is not None:
             limit = self.admission.limits.pending_max
             why = f"{NO_HELLO} yet, and over {limit} others are pending"

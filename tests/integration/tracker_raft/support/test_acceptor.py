@@ -314,6 +314,19 @@ def test_a_connection_that_cannot_be_made_costs_itself_alone() -> None:
     run(story)
 
 
+def test_a_connection_that_the_loop_cannot_watch_leaves_nothing_behind() -> None:
+    async def story() -> None:
+        async with listening() as port:
+            full = OSError(errno.ENOSPC, "too many epoll watches")
+            with patch.object(asyncio.get_running_loop(), "add_reader", side_effect=full):
+                reader, writer = await dial(port)
+                assert await reader.read() == b""
+            writer.close()
+            assert port.acceptor.admission.pending == 0
+
+    run(story)
+
+
 FEW = """
 import asyncio, os, resource, socket, sys
 from tracker_raft.support.net.acceptor import Acceptor

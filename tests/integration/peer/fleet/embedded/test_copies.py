@@ -2,19 +2,19 @@
 
 import os
 import threading
-import time
 from functools import partial
 from pathlib import Path
 
 import psutil
 import pytest
 from fleet.agent_world import running_agent, socket_directory
-from store_world import live_ids
+from fleet.store_world import live_ids
 from waiting import LIMIT_S, wait_until
 
 from peer import NotPushed, Peer, Store, TooFewCopies
 from peer.fleet.embedded import exchange, membership, parcels
 from peer.fleet.embedded.connections import Target
+from peer.fleet.embedded.sweeper import Sweeper
 from peer.tasks import Cancel
 from peer.transfer.protocol.messages import Answered
 from tracker_raft import Conflict, Forbidden, LocalError, NotFound
@@ -168,15 +168,16 @@ def test_a_placement_that_no_agent_takes_pins_no_spare_copy(world):
 
 
 def test_an_instance_is_opened_once_although_its_status_is_read_at_its_start(world, monkeypatch):
-    ask, opened = membership.ask, []
+    ask, unknown, opened, is_read = membership.ask, Sweeper.unknown, [], threading.Event()
 
     def slow(client, operation, *more):
         if isinstance(operation, OpenInstance):
             opened.append(operation)
-            time.sleep(0.1)
+            is_read.wait(LIMIT_S)
         return ask(client, operation, *more)
 
     monkeypatch.setattr(membership, "ask", slow)
+    monkeypatch.setattr(Sweeper, "unknown", lambda sweeper: is_read.set() or unknown(sweeper))
     world.open("a")
     assert len(opened) == 1
 

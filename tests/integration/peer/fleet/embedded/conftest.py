@@ -1,5 +1,5 @@
 import pytest
-from store_world import store_world
+from fleet.store_world import store_world
 
 
 @pytest.fixture

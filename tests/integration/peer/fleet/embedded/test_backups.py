@@ -3,7 +3,7 @@
 import shutil
 
 import pytest
-from store_world import live_ids
+from fleet.store_world import live_ids
 from waiting import LIMIT_S, wait_until
 
 from peer import NoSource
