@@ -152,9 +152,9 @@ class Disk:
         """Create a file for :meth:`write`, and return a descriptor that the caller closes."""
         return self.open(place, os.O_WRONLY | os.O_CREAT | os.O_EXCL)
 
-    def write(self, fd: int, data: memoryview) -> int:
-        """Append the start of ``data`` to a new file, and return the number of those bytes."""
-        return os.write(fd, data)
+    def write(self, fd: int, data: memoryview) -> None:
+        """Append ``data`` to a file of :meth:`open_new`. A failure may leave a part of it."""
+        _write_all(fd, data)
 
     def replace(
         self,
@@ -337,7 +337,7 @@ class Disk:
         sync_file_system(place)
 
 
-def _write_all(fd: int, data: bytes) -> None:
+def _write_all(fd: int, data: bytes | memoryview) -> None:
     rest = memoryview(data)
     while rest:
         rest = rest[os.write(fd, rest) :]

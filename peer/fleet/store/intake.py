@@ -73,10 +73,9 @@ class Staging:
             for chunk in chunks:
                 self.claim(self.written + len(chunk))
                 with self._intake.writing():
-                    while chunk:
-                        count = self._intake.disk.write(fd, chunk)
-                        chunk, offset = chunk[count:], offset + count
-                        self.written += count
+                    self._intake.disk.write(fd, chunk)
+                    offset += len(chunk)
+                    self.written += len(chunk)
                     if offset - begun >= WRITEBACK_BYTES:
                         syscalls.start_writeback(fd, begun, offset - begun)
                         begun = offset

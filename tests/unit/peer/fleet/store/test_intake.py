@@ -21,7 +21,7 @@ class Stepping(Disk):
     before = staticmethod(lambda: None)
 
     def __getattribute__(self, name):
-        if name in ("create", "mkdir", "rename", "sync", "chmod", "set_time"):
+        if name in ("create", "open_new", "write", "mkdir", "rename", "sync", "chmod", "set_time"):
             super().__getattribute__("before")()
         return super().__getattribute__(name)
 
