@@ -209,8 +209,9 @@ class Acceptor:
         connection.setblocking(False)
         pending = PendingConnection(self, connection)
         source = self._local_users.source_of(connection, source)
-        # By number: with the socket, asyncio formats it for an error that nobody sees.
-        self._loop.add_reader(connection.fileno(), pending.first_byte)  # first, as it may fail
+        # This may fail, so it comes before the admission. It gets the descriptor, because asyncio
+        # would spend time on the repr of a socket, for an error that it then discards.
+        self._loop.add_reader(connection.fileno(), pending.first_byte)
         pending.place, victim = self.admission.admit(source, self._loop.time(), pending)
         self._waiting[connection] = pending
         if victim is not None:
