@@ -6,6 +6,7 @@ The corrections of PySyncObj are taken out by :mod:`tests.sim.mutations.consensu
 
 from __future__ import annotations
 
+import asyncio
 import fcntl
 import os
 import stat
@@ -351,3 +352,12 @@ def _closed_at_once(
 
 
 NEWCOMERS_STAY_OUT = wrapped(Admission, "admit", _closed_at_once)
+
+
+async def _streams_with_tls_at_once(address: Address, tls: Any) -> Any:
+    return await sockets._dial(
+        address, lambda made: asyncio.open_connection(sock=made, ssl=tls, server_hostname="")
+    )
+
+
+PROBES_LEAVE_TRANSPORTS = instead(sockets, "streams", _streams_with_tls_at_once)

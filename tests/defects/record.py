@@ -1056,6 +1056,18 @@ RECORD: dict[str, dict[str, Defect]] = {
                 r"assert new\.address in client\.endpoints",
             ),
         ),
+        "cancelled-probe": Defect(
+            "A probe that timed out in its TLS handshake left its transport running. The tracker "
+            "then refused each connection that got the same descriptor.",
+            "2027-01-09",
+            TRIAL,
+            ByTest(
+                without.PROBES_LEAVE_TRANSPORTS,
+                "integration/tracker_raft/support/test_tls_transport.py::"
+                "test_a_dial_that_is_cancelled_at_any_turn_leaves_its_descriptor_usable[True]",
+                "is used by transport",
+            ),
+        ),
     },
     "Agents": {
         "unwritten-binding": Defect(
