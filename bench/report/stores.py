@@ -175,6 +175,7 @@ def _costs(ours: Instances, versions: int, scale: Scale) -> dict[tuple[str, str]
         names, put_s = ours.first.put(scale.of(100), 4 * KIB)
         puts.append(put_s)
         reads.append(ours.reads_s(names)[0])
+    wait_quiet(ours.cpu_s)
     before_s = ours.cpu_s()
     time.sleep(IDLE_S * scale.share)
     idle = (ours.cpu_s() - before_s) / (IDLE_S * scale.share)
