@@ -198,7 +198,8 @@ def load(instance: Instance, directory: Path, limit: TimeLimit) -> int:
         with closing(Handover(instance, name, parcels.of_files(found), copies, plan, step)) as one:
             one.gather()
         loaded += 1
-    if lost := [one for one in absent if _is_lost(instance, one, limit)]:
+    living = Census(instance, limit).answering() if absent else set()
+    if lost := [one for one in absent if _is_lost(instance, one, living, limit)]:
         raise NotFound(
             f"{directory} lacks the files of {len(lost):,} versions, such as "
             f"{', '.join(lost[:NAMED_MAX])}; the other {loaded:,} were loaded. Load a later "
@@ -207,7 +208,9 @@ def load(instance: Instance, directory: Path, limit: TimeLimit) -> int:
     return loaded
 
 
-def _is_lost(instance: Instance, versioned: str, limit: TimeLimit) -> bool:
+def _is_lost(instance: Instance, versioned: str, living: set[str], limit: TimeLimit) -> bool:
+    """Whether none of the peers ``living`` has a version. A dead one stays listed for a minute."""
     with suppress(NotFound):
-        return not instance.client.peers(versioned, deadline_s=limit.for_trackers).peers
+        listed = instance.client.peers(versioned, deadline_s=limit.for_trackers).peers
+        return not any(one.complete and one.peer in living for one in listed)
     return False

@@ -101,6 +101,11 @@ class Census:
                 self._runs.pop(id_, None)
         return tuple(self._runs.items())
 
+    def answering(self) -> set[str]:
+        """Return the peer ids of the instances that answer."""
+        self._call_roll(listed := self.count().instances)
+        return {one.peer for one in listed if one.id in self._runs}
+
     def lacking(self) -> Iterator[Lacking]:
         """Yield the versions that lack copies on the instances that answer."""
         answered, after = self._call_roll(self.count().instances), ""

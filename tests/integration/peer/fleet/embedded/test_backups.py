@@ -110,6 +110,7 @@ def test_a_failed_backup_keeps_the_last_and_a_load_names_what_it_lacks(world):
     a.backup(saved := world.top / "saved")
     last = (saved / "trackers.backup").read_bytes()
     a.put("lost", b"lost")
+    a.wait_for_copies(deadline_s=LIMIT_S)  # so the trackers go on listing it as a source
     world.lose("a")
     (a,) = world.open("a", copies=1)
     with pytest.raises(NoSource, match="lost@v1"):
@@ -142,3 +143,13 @@ def test_a_new_founding_neither_overwrites_the_backup_nor_passes_for_restored(wo
     world.restore(saved / "trackers.backup")
     (a,) = world.open("a", copies=1)
     assert (a.load(saved), a.backup(saved), a.read("n")) == (1, 1, b"saved")
+
+
+def test_a_load_does_not_call_a_version_lost_that_one_instance_has(world):
+    a, _ = world.open("ab")
+    a.backup(saved := world.top / "saved")
+    a.put("later", b"later")
+    a.wait_for_copies(deadline_s=LIMIT_S)
+    world.lose("b")
+    assert backups.load(a._instance, saved, a._instance.limit(LIMIT_S)) == 0
+    assert a.status().lacking == 1
