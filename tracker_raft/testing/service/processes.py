@@ -121,6 +121,11 @@ class InstanceProcesses(Processes):
                 return psutil.Process(child.pid)
         return None
 
+    def exit_status(self, node: str) -> int | None:
+        child = self._children.get(node)
+        # poll() gives None while the watching thread has reaped the child, but not yet noted that.
+        return None if child is None or self.find(node) is not None else child.wait()
+
     def signal(self, node: str, number: Signals) -> bool:
         if (process := self.find(node)) is None:
             return False
