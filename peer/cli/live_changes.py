@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from peer.content.comparing import changed_paths
 from peer.content.manifest import Manifest
+from peer.content.paths import entry_at
 from peer.progress import Fetched
 from tracker_raft.support.output.units import first_few
 
@@ -27,10 +29,13 @@ class LiveChanges:
         self._last = fetched, manifest
         if last is None:
             return ""
-        before, old, new = last[0], _entries(last[1]), _entries(manifest)
-        changed = {path for path, _ in new.items() - old.items()}.union(before.missing)
+        before, old = last
+        changed = {
+            x for x in changed_paths(old, manifest) if entry_at(old, x) != entry_at(manifest, x)
+        }
+        changed = {x for x in changed.union(before.missing) if entry_at(manifest, x) is not None}
         parts = (
-            ("changed", changed.intersection(new).difference(fetched.missing)),
+            ("changed", changed.difference(fetched.missing)),
             ("deleted", fetched.deleted),
             ("waiting for", fetched.missing),
             ("keeping your edit of", {*fetched.edited} - {*before.edited}),
@@ -38,11 +43,6 @@ class LiveChanges:
         )
         said = "; ".join(f"{what} {_named(paths, fetched)}" for what, paths in parts if paths)
         return f"{fetched.path}: {said or 'no file has changed'} ({record.versioned})"
-
-
-def _entries(manifest: Manifest) -> dict[str, object]:
-    files = {one.path: (one.hashes, one.executable) for one in manifest.files}
-    return {**files, **{one.path: one.target for one in manifest.links}}
 
 
 def _named(paths: Iterable[str], fetched: Fetched) -> str:

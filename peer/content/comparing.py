@@ -1,20 +1,20 @@
 """Compares two manifests, and writes their difference (:mod:`.difference`). Pure.
 
 The difference refers to the old manifest for all that it finds there: files that stay, files and
-directories that were renamed or copied, and the unchanged pieces of a changed file. The time is
-linear in the two manifests.
+directories that were renamed or copied, and the unchanged pieces of a changed file. Where the two
+manifests share their other entries (:mod:`.editing`), only the changes take steps in Python.
 """
 
 from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from operator import attrgetter
 
 import msgpack
 
 from peer.content.difference import Entries
-from peer.content.manifest import FileEntry
+from peer.content.manifest import FileEntry, path_of
+from peer.content.paths import files_with_pieces
 from peer.content.pieces import HASH_BYTES
 
 COPIES_MIN = 32
@@ -22,15 +22,15 @@ COPIES_MIN = 32
 ANCHORS_MAX = 65_536
 """The most old pieces that are indexed by their hash. A match continues from each, so a huge
 file needs only some."""
-
-_path_of = attrgetter("path")
+RUN_ENTRIES = 128
+"""This many entries are compared at once."""
 
 
 def difference(old: Entries, new: Entries) -> bytes:
     """Return the encoded difference that makes ``new`` of ``old``. Both must be of one kind."""
-    files = _Compared(old.files, new.files, _path_of)
+    files = _Compared(old.files, new.files, path_of)
     directories = _Compared(old.directories, new.directories, str)
-    links = _Compared(old.links, new.links, _path_of)
+    links = _Compared(old.links, new.links, path_of)
     values = (
         new.piece_bytes,
         _counts(files.removed),
@@ -43,6 +43,17 @@ def difference(old: Entries, new: Entries) -> bytes:
     return b"".join(msgpack.packb(value, use_bin_type=True) for value in values)
 
 
+def changed_paths(old: Entries, new: Entries) -> set[str]:
+    """Return the files, symlinks and empty directories that only one manifest lists, or that the
+    two list differently."""
+    if old.piece_bytes == new.piece_bytes:
+        paths = _Compared(old.files, new.files, path_of).paths
+    else:
+        paths = {*map(path_of, old.files), *map(path_of, new.files)}
+    paths |= _Compared(old.directories, new.directories, str).paths
+    return paths | _Compared(old.links, new.links, path_of).paths
+
+
 class _Compared[T]:
     """The changes between two lists that are sorted by ``path_of``."""
 
@@ -53,8 +64,20 @@ class _Compared[T]:
         """The indexes of the old entries whose paths are not in ``new``."""
         self.replaced: dict[str, int] = {}
         """The indexes of the other old entries that have changed, by path."""
-        at, end = 0, len(old)
-        for entry in () if old is new else new:
+        self._old, self._path_of, self._at = old, path_of, 0
+        for first in () if old is new else range(0, len(new), RUN_ENTRIES):
+            run = new[first : first + RUN_ENTRIES]
+            if tuple(old[self._at : self._at + len(run)]) == tuple(run):
+                self._at += len(run)
+            else:
+                self._compare(run)
+        if old is not new:
+            self.removed += range(self._at, len(old))
+        self.gone = sorted([*self.removed, *self.replaced.values()])
+
+    def _compare(self, run: Sequence[T]) -> None:
+        old, path_of, at, end = self._old, self._path_of, self._at, len(self._old)
+        for entry in run:
             if at < end and old[at] is entry:
                 at += 1
                 continue
@@ -69,9 +92,11 @@ class _Compared[T]:
                 self.added.append(entry)
                 self.replaced[path] = at
             at += 1
-        if old is not new:
-            self.removed += range(at, end)
-        self.gone = sorted([*self.removed, *self.replaced.values()])
+        self._at = at
+
+    @property
+    def paths(self) -> set[str]:
+        return set(map(self._path_of, (*self.added, *map(self._old.__getitem__, self.removed))))
 
 
 def _counts(indexes: Iterable[int]) -> list[int]:
@@ -93,7 +118,7 @@ def _rows(old: Sequence[FileEntry], files: _Compared[FileEntry]) -> list[object]
         len(entry.hashes) >= COPIES_MIN * HASH_BYTES and entry.path not in files.replaced
         for entry in files.added
     ):
-        sources = [*dict.fromkeys([*sources, *range(len(old))])]
+        sources = [*dict.fromkeys([*sources, *files_with_pieces(old, files.added)])]
     originals, pieces = _Originals(old, sources), _Pieces(old, sources)
     rows: list[object] = []
     done = 0

@@ -27,7 +27,7 @@ import msgpack
 from msgspec import Struct
 
 from peer.content.editing import edited, spliced
-from peer.content.manifest import LIMITS, FileEntry, Manifest, Symlink, scalar_unpacker
+from peer.content.manifest import LIMITS, FileEntry, Manifest, Symlink, path_of, scalar_unpacker
 from peer.content.pieces import HASH_BYTES
 from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.fields import check_int
@@ -74,7 +74,7 @@ def applied(old: Manifest, difference: bytes, bytes_max: int) -> Manifest:
     new = read_changes(old, difference, bytes_max)
     if new.piece_bytes == old.piece_bytes:
         return edited(old, new.files, new.removed, new.directories, new.links)
-    files = spliced(old.files, new.by_path())
+    files = spliced(old.files, new.by_path(), path_of)
     return Manifest(old.kind, new.piece_bytes, files, tuple(new.directories), tuple(new.links))
 
 

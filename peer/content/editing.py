@@ -1,29 +1,69 @@
 """Makes a manifest from an older one and a few changes. Pure.
 
 The result shares its unchanged entries with the older manifest. That one is valid, so only the
-changed entries and the new paths are checked.
+changed entries and the new paths are checked. Its encoding is cut from the older one too.
 """
 
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from operator import attrgetter
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from itertools import repeat
+
+import msgpack
 
 from peer.content.manifest import (
+    LIMITS,
     FileEntry,
     Kind,
     Manifest,
     Symlink,
     check_path,
+    frame_of,
     parents_of,
+    path_of,
+    row_of,
 )
 from tracker_raft.errors import BadRequest
 
 ENTRIES_PER_SEARCH = 8
 """Checking one new path by binary searches takes as long as checking this many entries in a row."""
 
-_path_of: Callable[[FileEntry | Symlink], str] = attrgetter("path")
+
+class Splice[T]:
+    """The sorted list ``old`` with ``changes``, in which None removes a path. Nothing is checked.
+    It yields the slices of ``old`` that stay, and the new entries between them."""
+
+    def __init__(
+        self, old: Sequence[T], changes: Mapping[str, T | None], key: Callable[[T], str]
+    ) -> None:
+        self._parts: list[slice | T] = []
+        done = 0
+        for path in sorted(changes):  # the order of code points is the order of their UTF-8 bytes
+            if (at := bisect_left(old, path, done, key=key)) > done:
+                self._parts.append(slice(done, at))
+            done = at + (at < len(old) and key(old[at]) == path)
+            if (entry := changes[path]) is not None:
+                self._parts.append(entry)
+        self._parts.append(slice(done, len(old)))
+
+    def __iter__(self) -> Iterator[slice | T]:
+        return iter(self._parts)
+
+    def of[V](self, values: Sequence[V], value_of: Callable[[T], V]) -> list[V]:
+        """Return a value for each entry of the result, given the ``values`` of the old ones."""
+        result: list[V] = []
+        for part in self._parts:
+            result += values[part] if isinstance(part, slice) else [value_of(part)]
+        return result
+
+
+def spliced[T](
+    old: Sequence[T], changes: Mapping[str, T | None], key: Callable[[T], str]
+) -> tuple[T, ...]:
+    """Return the entries of a :class:`Splice`."""
+    return tuple(Splice(old, changes, key).of(old, lambda entry: entry))
 
 
 def edited(
@@ -40,7 +80,8 @@ def edited(
     No argument needs to be sorted. Raises :class:`BadRequest` if the result is not valid.
     """
     changed = {_checked(old, entry.path): entry for entry in files}
-    all_files = spliced(old.files, {**dict.fromkeys(removed), **changed})
+    splice = Splice[FileEntry](old.files, {**dict.fromkeys(removed), **changed}, path_of)
+    all_files = tuple(splice.of(old.files, lambda entry: entry))
     new_paths = [path for path in changed if old.number_of(path) is None]
     all_directories, all_links = old.directories, old.links
     if directories is not None and (given := tuple(directories)) != old.directories:
@@ -48,30 +89,43 @@ def edited(
         new_paths += all_directories
     if links is not None and (given_links := tuple(links)) != old.links:
         new_paths += [check_path(link.path) for link in given_links]
-        all_links = tuple(sorted(given_links, key=_path_of))
-    parts = old.kind, old.piece_bytes, all_files, all_directories, all_links
-    if len(new_paths) * ENTRIES_PER_SEARCH > len(all_files):
-        return Manifest(*parts)
-    manifest = Manifest._with_unchecked_paths(*parts, changed.values())
+        all_links = tuple(sorted(given_links, key=path_of))
+    parts = all_files, all_directories, all_links
+    if (len(new_paths) + len(changed)) * ENTRIES_PER_SEARCH > len(all_files):
+        return Manifest(old.kind, old.piece_bytes, *parts)
+    sizes = [part if isinstance(part, slice) else part.size for part in splice]
+    manifest = Manifest._with_unchecked_paths(old, *parts, changed.values(), sizes)
     _check_new_paths(manifest, new_paths)
+    if "_encoded" in vars(old):
+        encoded = b"".join(_encoded_parts(old, splice, manifest))
+        if len(encoded) <= LIMITS.manifest_bytes_max:  # else encode() raises the error
+            vars(manifest)["_encoded"] = encoded
     return manifest
 
 
-def spliced(
-    files: Sequence[FileEntry], changes: Mapping[str, FileEntry | None]
-) -> tuple[FileEntry, ...]:
-    """Return the sorted ``files`` with ``changes``, in which None removes a path. Nothing is
-    checked."""
-    result: list[FileEntry] = []
-    done = 0
-    for path in sorted(changes):  # the order of code points is the order of their UTF-8 bytes
-        at = bisect_left(files, path, done, key=_path_of)
-        result += files[done:at]
-        done = at + (at < len(files) and files[at].path == path)
-        if (entry := changes[path]) is not None:
-            result.append(entry)
-    result += files[done:]
-    return tuple(result)
+def _encoded_parts(
+    old: Manifest, splice: Splice[FileEntry], new: Manifest
+) -> Iterator[bytes | memoryview]:
+    (old_head, old_tail), (head, tail) = frame_of(old), frame_of(new)
+    rows, passed = memoryview(old.encode())[len(old_head) : -len(old_tail)], 0
+    unpacker = msgpack.Unpacker(max_buffer_size=len(rows) or 1)
+    unpacker.feed(rows)
+
+    def offset_of(row: int) -> int:
+        nonlocal passed
+        if row == len(old.files):
+            return len(rows)
+        deque(map(msgpack.Unpacker.skip, repeat(unpacker, row - passed)), 0)
+        passed = row
+        return int(unpacker.tell())
+
+    yield head
+    for part in splice:
+        if isinstance(part, slice):
+            yield rows[offset_of(part.start) : offset_of(part.stop)]
+        else:
+            yield msgpack.packb(row_of(part))
+    yield tail
 
 
 def _checked(old: Manifest, path: str) -> str:
@@ -83,9 +137,9 @@ def _check_new_paths(manifest: Manifest, paths: Sequence[str]) -> None:
 
     def before(path: str) -> int:
         return (
-            bisect_left(manifest.files, path, key=_path_of)
+            bisect_left(manifest.files, path, key=path_of)
             + bisect_left(manifest.directories, path)
-            + bisect_left(manifest.links, path, key=_path_of)
+            + bisect_left(manifest.links, path, key=path_of)
         )
 
     def listed(first: str, end: str) -> int:

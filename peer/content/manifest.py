@@ -31,10 +31,12 @@ from __future__ import annotations
 
 import hashlib
 from bisect import bisect_left
-from collections.abc import Callable, Iterable, Iterator
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
 from functools import cached_property
+from operator import attrgetter
 from typing import Any, NoReturn
 
 import msgpack
@@ -49,6 +51,9 @@ from tracker_raft.support.checks import is_plain_path
 FORMAT = 1
 LIMITS = ManifestLimits()
 _KEYS = ("format", "kind", "piece_bytes", "files", "directories", "links")
+
+path_of: Callable[[FileEntry | Symlink], str] = attrgetter("path")
+row_of: Callable[[FileEntry], object] = attrgetter("path", "size", "executable", "hashes")
 
 
 class Kind(StrEnum):
@@ -121,27 +126,31 @@ class Manifest(AsJson):
         _check_shape(self)
         _check_files(self.files, self.piece_bytes)
         _check_paths(self)
-        self._complete()
+        sizes = [entry.size for entry in self.files]
+        _check_rest(sum(sizes), self.links)
+        object.__setattr__(self, "pieces", PieceMap(sizes, self.piece_bytes))
 
     @classmethod
     def _with_unchecked_paths(
         cls,
-        kind: Kind,
-        piece_bytes: int,
+        old: Manifest,
         files: tuple[FileEntry, ...],
         directories: tuple[str, ...],
         links: tuple[Symlink, ...],
         changed: Iterable[FileEntry],
+        sizes: Sequence[slice | int],
     ) -> Manifest:
         """Make a manifest for :mod:`.editing`, which checks the paths. All files but ``changed``
-        come from a valid manifest."""
+        come from ``old``. ``sizes`` has the slices of its files, and the sizes between them."""
         made = object.__new__(cls)
-        vars(made).update(
-            kind=kind, piece_bytes=piece_bytes, files=files, directories=directories, links=links
-        )
+        vars(made).update(kind=old.kind, piece_bytes=old.piece_bytes)
+        vars(made).update(files=files, directories=directories, links=links)
         _check_shape(made)
-        _check_files(changed, piece_bytes)
-        made._complete()
+        _check_files(changed, old.piece_bytes)
+        starts = old.pieces.starts
+        size = sum(starts[x.stop] - starts[x.start] if isinstance(x, slice) else x for x in sizes)
+        _check_rest(size, () if links is old.links else links)
+        vars(made).update(pieces=old.pieces._spliced(sizes))
         return made
 
     def to_dict(self) -> dict[str, Any]:
@@ -150,15 +159,9 @@ class Manifest(AsJson):
         names = "kind", "piece_bytes", "files", "directories", "links"
         return {name: json_ready(getattr(self, name)) for name in names}
 
-    def _complete(self) -> None:
-        for link in self.links:
-            check_target(link.path, link.target)
-        sizes = [entry.size for entry in self.files]
-        check_int("size of all files", sum(sizes), 0, LIMITS.size_max)
-        object.__setattr__(self, "pieces", PieceMap(sizes, self.piece_bytes))
-
     def __getstate__(self) -> dict[str, Any]:
-        return {key: value for key, value in vars(self).items() if key not in ("id", "_encoded")}
+        cached = "id", "_encoded", "_secret"
+        return {key: value for key, value in vars(self).items() if key not in cached}
 
     @property
     def size(self) -> int:
@@ -171,7 +174,7 @@ class Manifest(AsJson):
     def number_of(self, path: str) -> int | None:
         """Return the index of the file ``path``, by binary search, or None if there is no such
         file."""
-        number = bisect_left(self.files, path, key=lambda entry: entry.path)
+        number = bisect_left(self.files, path, key=path_of)
         return number if number < len(self.files) and self.files[number].path == path else None
 
     def final(self) -> Manifest:
@@ -198,17 +201,10 @@ class Manifest(AsJson):
         return found
 
     def _packed(self) -> bytes:
-        packed: bytes = msgpack.packb(
-            {
-                "format": FORMAT,
-                "kind": str(self.kind),
-                "piece_bytes": self.piece_bytes,
-                "files": [(e.path, e.size, e.executable, e.hashes) for e in self.files],
-                "directories": self.directories,
-                "links": [[link.path, link.target] for link in self.links],
-            },
-            use_bin_type=True,
-        )
+        head, tail = frame_of(self)
+        packer = msgpack.Packer(autoreset=False)
+        deque(map(packer.pack, map(row_of, self.files)), 0)
+        packed = b"".join((head, packer.getbuffer(), tail))
         check_encoded_size(len(packed))
         return packed
 
@@ -219,9 +215,31 @@ class Manifest(AsJson):
         )
 
 
+def frame_of(manifest: Manifest) -> tuple[bytes, bytes]:
+    """Return what the encoding of a manifest has before the rows of its files, and after them."""
+    packer, links = msgpack.Packer(), [*map(attrgetter("path", "target"), manifest.links)]
+    head = "format", FORMAT, "kind", str(manifest.kind), "piece_bytes", manifest.piece_bytes
+    parts = [packer.pack_map_header(len(_KEYS)), *map(packer.pack, (*head, "files"))]
+    parts.append(packer.pack_array_header(len(manifest.files)))
+    tail = "directories", manifest.directories, "links", links
+    return b"".join(parts), b"".join(map(packer.pack, tail))
+
+
 def content_id(encoded: bytes | bytearray) -> bytes:
     """Return the content id of an encoded manifest: 32 bytes."""
     return hashlib.sha256(encoded).digest()
+
+
+def secret_of(manifest: Manifest | bytes) -> bytes:
+    """Return a hash that only somebody with the manifest knows, unlike its id. The manifest may be
+    an encoded one."""
+    if not isinstance(manifest, Manifest):
+        hashed = hashlib.sha256(b"p2p-cluster base 1\0")
+        hashed.update(manifest)
+        return hashed.digest()
+    if (found := vars(manifest).get("_secret")) is None:
+        found = vars(manifest)["_secret"] = secret_of(manifest.encode())
+    return found
 
 
 def check_encoded_size(size: int) -> int:
@@ -322,6 +340,12 @@ def _check_files(files: Iterable[FileEntry], piece_bytes: int) -> None:
                 f"file {entry.path!r} of {entry.size} bytes has {pieces} pieces of {piece_bytes}, "
                 f"but its hashes do not have {pieces} × {HASH_BYTES} bytes"
             )
+
+
+def _check_rest(size: int, links: Iterable[Symlink]) -> None:
+    for link in links:
+        check_target(link.path, link.target)
+    check_int("size of all files", size, 0, LIMITS.size_max)
 
 
 def _check_paths(manifest: Manifest) -> None:

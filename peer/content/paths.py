@@ -2,10 +2,19 @@
 
 from __future__ import annotations
 
-from bisect import bisect_left
-from collections.abc import Callable, Container, Iterable, Sequence
+from bisect import bisect_left, bisect_right
+from collections.abc import Callable, Collection, Container, Iterable, Iterator, Sequence, Set
+from itertools import accumulate, compress, count
+from operator import attrgetter
+from struct import Struct
+from typing import NamedTuple
 
-from peer.content.manifest import FileEntry, Kind, Manifest, Symlink, parents_of
+from peer.content.editing import ENTRIES_PER_SEARCH
+from peer.content.manifest import FileEntry, Kind, Manifest, Symlink, parents_of, path_of
+from peer.content.pieces import HASH_BYTES
+
+_hashes_of: Callable[[FileEntry], bytes] = attrgetter("hashes")
+_each_hash = Struct(f"{HASH_BYTES}s").iter_unpack
 
 
 def paths_of(manifest: Manifest) -> set[str]:
@@ -23,16 +32,88 @@ def is_listed(manifest: Manifest, path: str) -> bool:
 def entry_at(manifest: Manifest, path: str) -> FileEntry | Symlink | None:
     if (number := manifest.number_of(path)) is not None:
         return manifest.files[number]
-    links, at = manifest.links, bisect_left(manifest.links, path, key=_path_of)
+    links, at = manifest.links, bisect_left(manifest.links, path, key=path_of)
     return links[at] if at < len(links) and links[at].path == path else None
 
 
+def numbers_of(manifest: Manifest, paths: Collection[str]) -> list[int]:
+    """Return the sorted indexes of those ``paths`` that are files of ``manifest``."""
+    if len(paths) * ENTRIES_PER_SEARCH > len(manifest.files):
+        return [*compress(count(), map(paths.__contains__, map(path_of, manifest.files)))]
+    return sorted(number for number in map(manifest.number_of, paths) if number is not None)
+
+
+class Within(NamedTuple):
+    """The entries of a manifest at and below some paths."""
+
+    numbers: Sequence[int]
+    """The indexes of the files."""
+    directories: Sequence[str]
+    """The empty directories."""
+    links: Sequence[Symlink]
+
+
+def within(manifest: Manifest, tops: Set[str]) -> Within:
+    """Return the entries at and below ``tops``, in their order."""
+    if "" in tops:
+        return Within(range(len(manifest.files)), manifest.directories, manifest.links)
+
+    def indexes[T](entries: Sequence[T], key: Callable[[T], str]) -> list[int]:
+        found: set[int] = set()
+        for top in tops if entries else ():
+            # No path has a NUL, and "0" is the character after "/".
+            ends = [bisect_left(entries, top + sign, key=key) for sign in ("", "\0", "/", "0")]
+            found.update(range(*ends[:2]), range(*ends[2:]))
+        return sorted(found)
+
+    directories, links = manifest.directories, manifest.links
+    return Within(
+        indexes(manifest.files, path_of),
+        [directories[at] for at in indexes(directories, str)],
+        [links[at] for at in indexes(links, path_of)],
+    )
+
+
+def part_within(manifest: Manifest, tops: Set[str]) -> Manifest | None:
+    """Return the entries at and below ``tops``, or None if there is none."""
+    numbers, directories, links = found = within(manifest, tops)
+    if not any(found):
+        return None
+    files = tuple(manifest.files[number] for number in numbers)
+    return Manifest(manifest.kind, manifest.piece_bytes, files, tuple(directories), tuple(links))
+
+
+def pieces_with(files: Sequence[FileEntry], joined: bytes) -> Iterator[int]:
+    """Yield the number of each piece of ``files`` whose hash is among the ``joined`` ones."""
+    wanted = set(_each_hash(joined))
+    return compress(count(), map(wanted.__contains__, _each_hash(b"".join(map(_hashes_of, files)))))
+
+
+def files_with_pieces(files: Sequence[FileEntry], like: Sequence[FileEntry]) -> list[int]:
+    """Return the indexes of the ``files`` that share a piece with one of ``like``. Empty files
+    count as sharing one."""
+    ends = [*accumulate(map(len, map(_hashes_of, files)))]
+    pieces = pieces_with(files, b"".join(map(_hashes_of, like)))
+    found = {bisect_right(ends, piece * HASH_BYTES) for piece in pieces}
+    if not all(map(_hashes_of, like)):
+        found.update(compress(count(), map(b"".__eq__, map(_hashes_of, files))))
+    return sorted(found)
+
+
+def has_files_below(manifest: Manifest, directory: str) -> bool:
+    """Return whether a directory other than the top holds a file, at any depth."""
+    return _first_from(manifest.files, f"{directory}/", path_of).startswith(f"{directory}/")
+
+
 def has_directory(manifest: Manifest, path: str) -> bool:
-    below = f"{path}/"
-    lists = manifest.files, manifest.links, manifest.directories
-    if not path or _first_from(manifest.directories, path) == path:
+    if not path or _first_from(manifest.directories, path, str) == path:
         return True
-    return any(_first_from(entries, below).startswith(below) for entries in lists)
+    below = f"{path}/"
+    return (
+        has_files_below(manifest, path)
+        or _first_from(manifest.links, below, path_of).startswith(below)
+        or _first_from(manifest.directories, below, str).startswith(below)
+    )
 
 
 def is_within(path: str, tops: Container[str]) -> bool:
@@ -74,10 +155,10 @@ def with_entries(new: Manifest, old: Manifest) -> Manifest:
     return Manifest(Kind.TREE, new.piece_bytes, tuple(files), tuple(empty), tuple(links))
 
 
-def _first_from(entries: Sequence[FileEntry | Symlink | str], path: str) -> str:
+def _first_from[T](entries: Sequence[T], path: str, key: Callable[[T], str]) -> str:
     """Return the first path of the sorted ``entries`` that is not before ``path``, or ""."""
-    at = bisect_left(entries, path, key=_path_of)
-    return _path_of(entries[at]) if at < len(entries) else ""
+    at = bisect_left(entries, path, key=key)
+    return key(entries[at]) if at < len(entries) else ""
 
 
 def _path_of(entry: FileEntry | Symlink | str) -> str:

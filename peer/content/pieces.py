@@ -9,8 +9,10 @@ from __future__ import annotations
 
 from array import array
 from bisect import bisect_right
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
+from itertools import accumulate, repeat
+from operator import add, floordiv
 from typing import NamedTuple
 
 HASH_BYTES = 32
@@ -63,22 +65,30 @@ class PieceMap:
         piece_bytes: The size of a piece, in bytes. The last piece of each file may be shorter.
         size: The size of all files together, in bytes.
         count: The number of pieces in all files.
+        sizes: The size of each file, in bytes.
+        starts: The total size of the files before each file, and then that of all.
     """
 
     def __init__(self, sizes: Sequence[int], piece_bytes: int) -> None:
         self.piece_bytes = piece_bytes
-        self.size = sum(sizes)
-        self._sizes = array("q", sizes)
-        self._first = array("q")
-        self._before = array("Q")
-        """The total size of the files before each file."""
-        count = before = 0
-        for size in sizes:
-            self._first.append(count)
-            self._before.append(before)
-            count += -(-size // piece_bytes)
-            before += size
-        self.count = count
+        self.sizes = array("q", sizes)
+        counts = map(floordiv, map(add, sizes, repeat(piece_bytes - 1)), repeat(piece_bytes))
+        self._first = array("q", accumulate(counts, initial=0))
+        self.starts = array("Q", accumulate(sizes, initial=0))
+        self.count, self.size = self._first[-1], self.starts[-1]
+
+    def _spliced(self, parts: Iterable[slice | int]) -> PieceMap:
+        """Return the map of other files: slices of these, and new ones by their sizes."""
+        made = PieceMap((), self.piece_bytes)
+        for part in parts:
+            source = self if isinstance(part, slice) else PieceMap((part,), self.piece_bytes)
+            files = part if isinstance(part, slice) else slice(0, 1)
+            made.sizes += source.sizes[files]
+            for sums, old in (made._first, source._first), (made.starts, source.starts):
+                run, shift = old[files.start + 1 : files.stop + 1], sums[-1] - old[files.start]
+                sums.extend([*map(shift.__add__, run)] if shift else run)
+        made.count, made.size = made._first[-1], made.starts[-1]
+        return made
 
     def file_of(self, piece: int) -> int:
         """Return the index of the file that contains ``piece``."""
@@ -90,7 +100,7 @@ class PieceMap:
 
     def pieces_of(self, file: int) -> Run:
         """Return the pieces of one file; an empty run for an empty file."""
-        return Run(self._first[file], -(-self._sizes[file] // self.piece_bytes))
+        return Run(self._first[file], -(-self.sizes[file] // self.piece_bytes))
 
     def spans(self, first: int, count: int) -> Iterator[Span]:
         """Yield the positions of ``count`` consecutive pieces. Raises IndexError beyond the last
@@ -98,7 +108,7 @@ class PieceMap:
         if count < 1 or first + count > self.count:
             raise IndexError(f"pieces {first}+{count} of {self.count}")
         file = self.file_of(first)
-        piece_bytes, sizes = self.piece_bytes, self._sizes
+        piece_bytes, sizes = self.piece_bytes, self.sizes
         place = first - self._first[file]
         for piece in range(first, first + count):
             offset = place * piece_bytes
@@ -119,7 +129,7 @@ class PieceMap:
         if piece == self.count:
             return self.size
         file = bisect_right(self._first, piece) - 1
-        return self._before[file] + (piece - self._first[file]) * self.piece_bytes
+        return self.starts[file] + (piece - self._first[file]) * self.piece_bytes
 
     def fitting(self, first: int, count_max: int, bytes_max: int) -> int:
         """Return how many pieces from ``first`` on fit into ``bytes_max`` bytes: at least 1."""
@@ -133,7 +143,7 @@ class PieceMap:
         )
 
     def __repr__(self) -> str:
-        return f"<PieceMap {len(self._sizes)} files, {self.count} pieces of {self.piece_bytes}>"
+        return f"<PieceMap {len(self.sizes)} files, {self.count} pieces of {self.piece_bytes}>"
 
 
 def batches(spans: list[Span], bytes_max: int) -> list[tuple[list[Span], int]]:

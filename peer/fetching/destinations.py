@@ -120,7 +120,13 @@ class Destinations:
         if (options.update or is_large or options.live is not None) and not is_stored:
             manifests = None if options.owned is None else options.owned.written.manifests
             name = "" if record is None else record.name
-            inventory = Inventory(place, verify=request.verify, manifests=manifests, name=name)
+            inventory = Inventory(
+                place,
+                verify=request.verify,
+                manifests=manifests,
+                name=name,
+                watched=options.watched,
+            )
             options = replace(options, inventory=inventory)
         return replace(request, options=options)
 

@@ -35,6 +35,7 @@ from peer.fetching.seeds import Seeds
 from peer.fetching.sources import NO_LINK, Sources
 from peer.fetching.updating import Updating
 from peer.files.deliveries.local_copy import LocalCopy
+from peer.files.deliveries.watched_copy import WatchedCopy
 from peer.files.destination import NewerCopy, Occupied
 from peer.files.missing import NoSuchVersion
 from peer.files.partials.leftovers import lack_of_room
@@ -203,7 +204,9 @@ class Fetcher:
 
     def _fetch(self, wanted: ResolvedRequest, found: Resolved, setback: Setback | None) -> Fetched:
         """Bring one version to its destination, and serve it if the request seeds."""
-        request = self.destinations.with_records(wanted)
+        watched = wanted.options.watched or WatchedCopy()
+        request = replace(wanted, options=replace(wanted.options, watched=watched))
+        request = self.destinations.with_records(request)
         try:
             files, fetched = self._obtain(request, setback)
         except Occupied as error:
@@ -217,6 +220,8 @@ class Fetcher:
         finally:
             if request.options.inventory is not None:
                 request.options.inventory.forget()
+            if watched is not wanted.options.watched:
+                watched.close()
         if (owned := request.options.owned) is not None:
             fetched = owned.added_to(fetched)
             owned.note_unchanged()

@@ -7,12 +7,14 @@ destination refuses it (:mod:`peer.files.deliveries.refusals`), or if it has no 
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from bisect import bisect_left
+from collections.abc import Mapping, Sequence
+from itertools import filterfalse
 from typing import Final
 
 from peer.content.file_filter import FileSelection
 from peer.content.manifest import Manifest, parents_of
-from peer.content.paths import is_within, paths_of
+from peer.content.paths import is_within, numbers_of, part_within, paths_of
 from peer.content.ranges import Ranges
 from tracker_raft.support.output.units import size
 
@@ -94,7 +96,9 @@ class LiveFetch:
         """Give up some entries, with all that ``manifest`` has below them."""
         if causes:
             self.refused |= causes
-            self.missing.update(causes, (x for x in paths_of(manifest) if is_within(x, causes)))
+            part = part_within(manifest, causes.keys())
+            paths = () if part is None else paths_of(part)
+            self.missing.update(causes, (x for x in paths if is_within(x, causes)))
 
     def has_waited(self, passed_s: float, *, has_source: bool, is_sure: bool = True) -> bool:
         """Count the time since the last call, and decide whether to leave the rest out."""
@@ -112,12 +116,18 @@ class LiveFetch:
         """Return ``selected`` without what is left out. The directories of such files stay."""
         if not (paths := self.missing | self.edited):
             return selected
-        files, pieces = [n for n in selected.files if manifest.files[n].path not in paths], Ranges()
-        for run in map(manifest.pieces.pieces_of, files):
+        numbers = (n for n in numbers_of(manifest, paths) if _has(selected.files, n))
+        left, pieces = {manifest.files[number].path: number for number in numbers}, Ranges()
+        for run in map(manifest.pieces.pieces_of, left.values()):
             pieces.add(run.first, run.end)
+        files = [*filterfalse({*left.values()}.__contains__, selected.files)]
         links = [link for link in selected.links if link.path not in paths]
-        total = sum(manifest.files[number].size for number in files)
-        left = paths.intersection(manifest.files[number].path for number in selected.files)
-        above = parents_of(left | paths.intersection(link.path for link in selected.links))
+        total = selected.size - sum(manifest.files[number].size for number in left.values())
+        above = parents_of(left.keys() | paths.intersection(link.path for link in selected.links))
         directories = sorted(above.union(selected.directories) - self.missing)
-        return FileSelection(files, directories, links, pieces, total, False)
+        return FileSelection(files, directories, links, selected.pieces.minus(pieces), total, False)
+
+
+def _has(numbers: Sequence[int], number: int) -> bool:
+    at = bisect_left(numbers, number)
+    return at < len(numbers) and numbers[at] == number

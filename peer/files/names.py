@@ -7,13 +7,14 @@ from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Set
 from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple
 from unicodedata import normalize
 
 from peer.content.manifest import Manifest, name_in, parents_of, path_in
+from peer.content.paths import within
 from peer.files.volume import is_one_name
 from tracker_raft.errors import LocalError
 from tracker_raft.support.system.streams import UTF8_HINT, names_are_utf8
@@ -39,22 +40,27 @@ def folded(path: str) -> str:
     return normalize("NFKD", normalize("NFKD", path).casefold().upper().casefold())
 
 
-def check_names(manifest: Manifest, part: Path) -> None:
+def check_names(manifest: Manifest, part: Path, tops: Set[str] = frozenset([""])) -> None:
     """Raise :class:`LocalError` if a path in ``manifest`` cannot exist on the file system of
-    ``part``. Call it before ``part`` is created. Raises :class:`OSError` too."""
-    for path, cause, remedy in misfits(manifest, part):
+    ``part``. Only those at and below ``tops`` count. Call it before ``part`` is created. Raises
+    :class:`OSError` too."""
+    for path, cause, remedy in misfits(manifest, part, tops):
         shown = ascii(path) if not names_are_utf8(path) else repr(path)
         shown = f"{path[:64]!r}..." if len(path) > 512 else shown
         raise LocalError(f"{shown} {cause}; nothing was fetched. {remedy}")
 
 
 def misfits(
-    manifest: Manifest, part: Path, comes_late: Callable[[str], object] = lambda path: False
+    manifest: Manifest,
+    part: Path,
+    tops: Set[str],
+    comes_late: Callable[[str], object] = lambda path: False,
 ) -> Iterator[Misfit]:
     """Yield what cannot exist on the file system of ``part``. Of two names that are one there, the
     misfit is the one that ``comes_late``, or else the second. Raises :class:`OSError`."""
-    paths = [entry.path for entry in manifest.files]
-    paths += [*manifest.directories, *(link.path for link in manifest.links)]
+    numbers, directories, links = within(manifest, tops)
+    paths = [manifest.files[number].path for number in numbers]
+    paths += [*directories, *(link.path for link in links)]
     if not names_are_utf8(*paths):
         cause = f"is not a file name in {sys.getfilesystemencoding()}, which this Python uses"
         others = [path for path in (*paths, *parents_of(paths)) if not path.isascii()]

@@ -20,11 +20,13 @@ from bisect import bisect_left
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from itertools import chain, islice
-from operator import attrgetter
 from pathlib import Path
 from typing import Final
 
-from peer.content.manifest import FileEntry, Kind, Manifest, parents_of
+from peer.content.comparing import changed_paths
+from peer.content.editing import Splice, spliced
+from peer.content.manifest import FileEntry, Kind, Manifest, parents_of, path_of
+from peer.content.paths import entry_at, has_files_below, numbers_of
 from peer.files.deliveries.inventory import Inventory
 from peer.files.open_files import OpenFiles, fill
 from peer.files.source.changing_files import ChangingFiles, Hashed
@@ -42,8 +44,6 @@ UNWATCHED_FILES: Final = 5 * IDLE_FILES_PER_S
 """How many files one :meth:`IntactPieces.sample` checks where the system reports nothing."""
 OPENING_BYTES: Final = 4096
 """Opening a file costs about as much as hashing this many bytes."""
-
-_path_of = attrgetter("path")
 
 
 class _NoExclusions(Exclusions):
@@ -64,7 +64,7 @@ class IntactPieces:
         self.top, self._open_files, self._wake = top, open_files, wake
         self._watch = DirectoryWatch(wake)
         self._manifest: Manifest | None = None
-        self._directories: list[str] = []
+        self._directories: Sequence[str] = ()
         self._identities: dict[str, tuple[int, int] | None] = {}
         """The device and inode of each directory, or None if it leads to no files."""
         self._stamps: dict[str, bytes | None] = {}
@@ -86,29 +86,45 @@ class IntactPieces:
             self._take_recorded()
 
     def _begin(self, manifest: Manifest) -> None:
-        old = {one.path: one for one in self._manifest.files} if self._manifest else {}
-        files, self._manifest = manifest.files, manifest
-        sources = tuple(SourceFile(self._place(one.path), one.size, 0, b"") for one in files)
+        old = self._manifest or Manifest(Kind.TREE, manifest.piece_bytes, ())
+        sources = () if self._manifest is None else self.content.scanned.sources
+        self._manifest, changed = manifest, changed_paths(old, manifest)
+        files: dict[str, FileEntry | None] = dict.fromkeys(changed)
+        new = [manifest.files[number] for number in numbers_of(manifest, changed)]
+        files.update((one.path, one) for one in new)
+        splice = Splice[FileEntry](old.files, files, path_of)
+        sources = (*splice.of(sources, lambda x: SourceFile(self._place(x.path), x.size, 0, b"")),)
         self.content = ChangingFiles(
             Scanned(manifest, sources), self._open_files, _NoExclusions("", {}), self._doubt
         )
-        new = [one.path for one in files if not _is_same(old.pop(one.path, None), one)]
-        for path in chain(old, new):
-            for table in (self._stamps, self._wrong, self._due):
-                table.pop(path, None)
-        directories = {"", *parents_of(map(_path_of, files))} if manifest.kind is Kind.TREE else ()
-        self._watch.drop(self._watch.keys().difference(directories))
-        self._directories = sorted(directories)
-        self._identities = {path: self._identities.get(path) for path in self._directories}
+        for path, entry in files.items():
+            if not _is_same(entry_at(old, path), entry):
+                for table in (self._stamps, self._wrong, self._due):
+                    table.pop(path, None)
+        directories = self._take_directories(manifest, {"", *parents_of(changed)})
         self._round = iter(())
-        for path in self._directories:
+        for path in directories:
             if self._identities[path] is None:
                 self._look_at(path)
         for path in [*self._wrong]:
             self._tell(path)
-        for path in new:
-            if path not in self._stamps:
-                self._look_at_file(path)
+        for one in new:
+            if one.path not in self._stamps:
+                self._look_at_file(one.path)
+
+    def _take_directories(self, manifest: Manifest, paths: set[str]) -> list[str]:
+        """Keep those of ``paths`` as directories that hold files now, and return them in order."""
+        held = {x for x in paths if has_files_below(manifest, x)}
+        if manifest.kind is Kind.TREE:
+            held.add("")
+        self._watch.drop(paths - held)
+        for path in paths - held:
+            self._identities.pop(path, None)
+        for path in held:
+            self._identities.setdefault(path, None)
+        changes = {path: path if path in held else None for path in paths}
+        self._directories = spliced(self._directories, changes, str)
+        return sorted(held)
 
     def _take_recorded(self) -> None:
         manifest = self.content.manifest
@@ -138,7 +154,7 @@ class IntactPieces:
         """Check the next files and directories in turn."""
         most = IDLE_FILES_PER_S if self._watch.sees_all else UNWATCHED_FILES
         if not (paths := [*islice(self._round, most)]):
-            self._round = chain(self._directories, map(_path_of, self.content.manifest.files))
+            self._round = chain(self._directories, map(path_of, self.content.manifest.files))
             paths = [*islice(self._round, most)]
         for path in paths:
             self._look_at(path)
@@ -157,7 +173,7 @@ class IntactPieces:
                     self._watch.drop([directory])
                 else:
                     self._watch.add(directory, self._place(directory))
-            for entry in _below(path, self.content.manifest.files, _path_of):
+            for entry in _below(path, self.content.manifest.files, path_of):
                 self._look_at_file(entry.path)
 
     def _identity(self, path: str) -> tuple[int, int] | None:
@@ -227,8 +243,10 @@ class IntactPieces:
         self._watch.close()
 
 
-def _is_same(old: FileEntry | None, new: FileEntry) -> bool:
-    return old is not None and old.hashes == new.hashes and old.size == new.size
+def _is_same(old: object, new: FileEntry | None) -> bool:
+    if not isinstance(old, FileEntry) or new is None:
+        return False
+    return old.hashes == new.hashes and old.size == new.size
 
 
 def _below[T](directory: str, entries: Sequence[T], path_of: Callable[[T], str]) -> Sequence[T]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from copy import replace
 from pathlib import Path
 
@@ -10,6 +10,7 @@ from peer.content.manifest import Manifest
 from peer.fetching.destinations import name_of
 from peer.fetching.fetcher import Fetcher
 from peer.files.deliveries.records import note_destination, record_directory
+from peer.files.deliveries.watched_copy import WatchedCopy
 from peer.files.destination import place_for
 from peer.files.mounts import KnownMount
 from peer.files.partials.leftovers import remove_leftovers
@@ -31,6 +32,7 @@ class ReplacedInPlace:
         self._place = place_for(options.dest, options.name, None, update=True)
         self._mount = KnownMount(self._place)
         self._last: Fetched | None = None
+        self._watched = self._held.enter_context(closing(WatchedCopy()))
         self.offer = ServePolicy(fetcher, options)
         directory = record_directory(self._place)
         file = directory and directory / f"kept-{key_of(options.name)}"
@@ -84,7 +86,9 @@ class ReplacedInPlace:
         return fetched
 
     def _fetch(self, request: FetchRequest, followed: str = "") -> Fetched:
-        fetched = self._fetcher.fetch(replace(request, follows=True), followed)
+        options = replace(request.options, watched=self._watched)
+        fetched = self._fetcher.fetch(replace(request, follows=True, options=options), followed)
+        self._watched.doubts()  # so the next version finds the new files watched
         if fetched.path not in self._claimed:
             self._claimed.add(fetched.path)
             name = name_of(replace(request, known=fetched.record))

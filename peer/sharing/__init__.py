@@ -5,7 +5,6 @@
   pure.
 * :mod:`.records` records in the user's state what each share has published, in one of the
   :mod:`.record_places`.
-* :mod:`.manifests` keeps the last manifest in that record.
 * :mod:`.version_publisher` publishes the next version, unless the name has become somebody else's.
 * :mod:`.left_out` leaves out what editors and the share itself write.
 * :mod:`.in_use` tells which files are half-written, and :mod:`.databases` which belong to SQLite.

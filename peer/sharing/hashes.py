@@ -11,8 +11,8 @@ import os
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
 from typing import Final
 
-from peer.content.editing import edited
-from peer.content.manifest import Kind, Manifest, Symlink, piece_bytes_for
+from peer.content.manifest import FileEntry, Kind, Manifest, Symlink, piece_bytes_for
+from peer.content.paths import numbers_of
 from peer.files.open_files import fill
 from peer.files.source import hash_cache, scan
 from peer.files.source.changing_files import Hashed
@@ -98,23 +98,22 @@ class Hashes:
         :func:`scan.hashed` raises, and has then changed nothing.
         """
         old, paths = self.scanned.manifest, self.changed | self._unsure
-        sizes = (one.source.size for one in entries.values() if type(one) is ListedFile)
-        piece_bytes = piece_bytes_for(max(sizes, default=0))
+        piece_bytes = _piece_bytes(old, paths, entries)
         is_whole = piece_bytes != old.piece_bytes or old.kind is Kind.FILE
         if is_whole:
             paths |= entries.keys()
         part = Listing(self._top, False, None, old.kind)
         part.files = {path: one for path in paths if type(one := entries.get(path)) is ListedFile}
         known, began_ns = self._known(paths, piece_bytes, trusts_inodes), time.time_ns()
-        files = scan.hashed(part, False, None, piece_bytes, known).manifest.files
-        directories = [path for path in {*old.directories, *paths} if entries.get(path) is EMPTY]
-        named = {*(link.path for link in old.links), *paths}
-        links = [one for path in named if type(one := entries.get(path)) is Symlink]
-        base = Manifest(old.kind, piece_bytes, files) if is_whole else old
-        manifest = edited(base, files, paths, directories, links)
-        encoded = manifest.encode()
-        listed: list[ListedFile] = [entries[one.path] for one in manifest.files]  # type: ignore[misc]
-        self.scanned = scan.Scanned(manifest, tuple(one.source for one in listed), encoded)
+        read = scan.hashed(part, False, None, piece_bytes, known)
+        files: dict[str, FileEntry | None] = dict.fromkeys(paths)
+        files.update((one.path, one) for one in read.manifest.files)
+        self.scanned = (read if is_whole else self.scanned).edited(
+            files,
+            lambda one: part.files[one.path].source,
+            {path: path if entries.get(path) is EMPTY else None for path in paths},
+            {path: one if type(one := entries.get(path)) is Symlink else None for path in paths},
+        )
         self._unsure = _young(((p, one.source) for p, one in part.files.items()), began_ns)
         self.changed, self._early = set(), {}
         self._count(part.size)
@@ -160,6 +159,22 @@ class Hashes:
                 if source.stamps and not source.is_unproven and entry.path not in self._unsure
             )
             cache.keep(self._top, Remembered({}, manifest.piece_bytes, time.time_ns()), sure)
+
+
+def _piece_bytes(old: Manifest, changed: set[str], entries: Mapping[str, Entry]) -> int:
+    """Return the piece size for ``entries``. The unchanged files count only if a changed one may
+    have decided the old size."""
+
+    def needed_by(some: Iterable[Entry | None]) -> int:
+        sizes = (one.source.size for one in some if type(one) is ListedFile)
+        return piece_bytes_for(max(sizes, default=0))
+
+    needed = needed_by(map(entries.get, changed))
+    if needed >= old.piece_bytes:
+        return needed
+    largest = max((old.files[number].size for number in numbers_of(old, changed)), default=0)
+    may_shrink = piece_bytes_for(largest) >= old.piece_bytes
+    return needed_by(entries.values()) if may_shrink else old.piece_bytes
 
 
 def _files_of(scanned: scan.Scanned) -> Iterator[tuple[str, SourceFile]]:

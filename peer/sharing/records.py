@@ -20,13 +20,13 @@ from typing import Final
 
 from peer.content.manifest import Kind, Manifest
 from peer.content.paths import is_listed
+from peer.files.manifests import Manifests
 from peer.files.source.disks import Mounted
 from peer.files.source.listing import Listing
 from peer.files.source.selection import Selection
 from peer.sharing.databases import SIDE_FILES
 from peer.sharing.known_disks import KnownDisks, why_away
 from peer.sharing.left_out import WatchedSelection
-from peer.sharing.manifests import Manifests, stored_manifest
 from peer.sharing.record_places import name_prefix, read_record, records_directory
 from peer.sharing.restart_rules import Obstacle, ShareRecord, Terms, obstacle
 from tracker_raft.errors import LocalError
@@ -101,7 +101,7 @@ class Recorder:
     def manifest(self, content: bytes) -> Manifest | None:
         """Return the manifest of a version, if a record of the name has it."""
         with suppress(OSError):
-            found = (stored_manifest(one, content) for one in self._of_the_name())
+            found = (Manifests(one).read(content) for one in self._of_the_name())
             return next((one for one in found if one is not None), None)
         return None
 
@@ -127,7 +127,10 @@ class Recorder:
         self._write(self._record.having(own))
         with self._writing:
             if self._held is not None and self._manifests is not None:
-                self._manifests.keep_only(own.content)
+                self._manifests.keep_only([own.content])
+                with suppress(OSError):
+                    for unfinished in self._held[0].glob(".*.manifest.*"):  # a kill has left it
+                        unfinished.unlink()
 
     def refused(self) -> None:
         """Remove a new record, because the trackers have refused its first write."""
@@ -164,7 +167,7 @@ class Recorder:
                 return False
         last = max(covering, key=lambda d: (found[d].terms.path == own.terms.path, found[d].start))
         earlier = found[last]
-        manifest = stored_manifest(last, newest.content)
+        manifest = Manifests(last).read(newest.content)
         away, going = [*self._away(earlier, manifest)], sorted(_going(first, manifest))
         if why := obstacle(earlier, own.terms, first.files, away, going):
             self.obstacle = why._replace(text=f"{source} {why.text}")

@@ -95,6 +95,11 @@ class DirectoryWatch:
             if (watch := self._watches.pop(key, None)) is not None and self._events is not None:
                 self._events.drop(self._hear, watch, _interest(key))
 
+    def catch_up(self) -> None:
+        """Make the next :meth:`take` include all that has happened before this call."""
+        if self._events is not None and path_events.is_shared(self._events):
+            self._events.pass_on()
+
     def take(self) -> dict[str, bool] | None:
         """Return the entries that were reported since the last call, and for each whether only its
         attributes have changed. None means that anything may have changed."""

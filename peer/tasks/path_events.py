@@ -74,6 +74,8 @@ class PathEvents:
         self.queue = inotify.Inotify()
         self.listeners: set[Listener] = set()
         self._lock = threading.RLock()  # a finalizer may close a watch
+        self._reading = threading.RLock()
+        """It is held from a read of the queue until the listeners have the events."""
         self._interests: dict[int, dict[Listener, set[Interest]]] = {}
         self._watches: dict[Listener, set[int]] = {}
         self._poll = select.poll()
@@ -147,15 +149,19 @@ class PathEvents:
         while bell not in (ready := {fd for fd, _ in self._poll.poll()}):
             if (early_s := due_s - time.monotonic()) > 0:
                 until_closed.poll(1000 * early_s)
-            read_s = time.monotonic()
+            due_s = time.monotonic() + self.pass_on(has_remounted=ready != {queue})
+            if self.queue.fd < 0:  # a listener has closed the last watch
+                return
+
+    def pass_on(self, *, has_remounted: bool = False) -> float:
+        """Give the listeners the events that wait. Return the least time until the next read."""
+        with self._reading:
             try:
-                met = self._read(has_remounted=ready != {queue})
+                met = self._read(has_remounted=has_remounted)
             except Exception as error:  # noqa: BLE001  # nobody would notice this thread's end
                 BOUNDARY.met("reading changes of paths", error)
                 met = self._all_changed()
-            due_s = read_s + _tell(met)
-            if self.queue.fd < 0:  # a listener has closed the last watch
-                return
+            return _tell(met)
 
     def _all_changed(self) -> dict[Listener, set[Hashable]]:
         with self._lock:

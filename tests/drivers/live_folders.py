@@ -1,7 +1,7 @@
 """An owner whose live versions a test dictates, and a colleague who fetches them."""
 
 import shutil
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 
 import pytest
 from edited_trees import published
@@ -13,6 +13,8 @@ from peer import Peer
 from peer.assembly.fetching_peer import parts_of
 from peer.fetching import live_versions
 from peer.files import live_fetch
+from peer.files.deliveries import delivered_versions, inventory, recorded_stamps, watched_copy
+from peer.files.deliveries.watched_copy import WatchedCopy
 from peer.files.source.changing_files import ChangingFiles
 from peer.files.source.exclusions import Exclusions
 from peer.files.source.scan import SourceFile, scan
@@ -36,6 +38,13 @@ class Lab:
         self.ann, self.bob = self.peer(), self.peer()
         self.copy, self._count = top / "box" / "copy", 0
         self._serving = ends.enter_context(ExitStack())
+        self.watched = None
+
+    def watch(self):
+        """Let the follower begin to keep what a running subscriber keeps between its fetches."""
+        if self.watched is not None:
+            self.watched.close()
+        self.watched = self.ends.enter_context(closing(WatchedCopy()))
 
     def peer(self, agent=False):
         return self.ends.enter_context(Peer(client=self.trackers, limits=QUICK, agent=agent))
@@ -67,11 +76,21 @@ class Lab:
 
     def follow(self, dest=None, name=NAME, **options):
         """Make one fetch of a follower."""
-        request = FetchRequest(name, DownloadOptions(), dest or self.copy, follows=True, **options)
+        kept = DownloadOptions(watched=self.watched)
+        request = FetchRequest(name, kept, dest or self.copy, follows=True, **options)
         return parts_of(self.bob).fetcher.fetch(request)
 
     def update(self, dest=None, name=NAME, **options):
         return self.bob.fetch(name, dest or self.copy, update=True, **options)
+
+
+def count_as_large(monkeypatch):
+    """Let each folder be watched and recorded as a large one is, with no check of files in turn."""
+    monkeypatch.setattr(watched_copy, "FILES_MIN", 0)
+    monkeypatch.setattr(watched_copy, "IN_TURN", 0)
+    monkeypatch.setattr(inventory, "FILES_PER_DOUBT", 0)
+    monkeypatch.setattr(delivered_versions, "WHOLE_BYTES_MAX", 0)
+    monkeypatch.setattr(recorded_stamps, "BLOCK_BYTES", -200)
 
 
 @contextmanager

@@ -10,6 +10,7 @@ from contextlib import suppress
 from typing import Final
 
 from peer.content.manifest import Manifest
+from peer.content.paths import numbers_of
 from peer.files.deliveries.inventory import Inventory
 from peer.files.deliveries.stamps import file_clock_after, file_clock_ns
 from peer.files.source.hash_cache import change_time_in, size_in, stamps_of
@@ -56,12 +57,10 @@ class Arrivals:
         """Save the inventory, once the files have their final names. It raises nothing."""
         inventory, stamps = self._inventory, self._stamps
         may_have_moved = is_update or len(stamps) <= FEW_FILES
-        for entry in version.files if stamps else ():
-            if entry.path in stamps:
-                since_ns = self._private_until_ns
-                inventory.note(entry, stamps[entry.path], since_ns, is_synced=is_synced)
-                if may_have_moved:
-                    inventory.restamp(entry.path)
+        for entry in map(version.files.__getitem__, numbers_of(version, stamps)):
+            inventory.note(entry, stamps[entry.path], self._private_until_ns, is_synced=is_synced)
+            if may_have_moved:
+                inventory.restamp(entry.path)
         inventory.save(version)
 
 

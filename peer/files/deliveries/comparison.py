@@ -6,7 +6,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from functools import cached_property
 
@@ -17,6 +17,7 @@ from peer.files.deliveries.displacing import is_displaced
 from peer.files.deliveries.inventory import Inventory, OnPiece
 from peer.files.deliveries.known_files import KnownFiles
 from peer.files.deliveries.ownership import Ownership
+from peer.files.deliveries.region import WHOLE, Region
 from peer.files.deliveries.rename_plan import Comparison
 from peer.files.deliveries.survey import Survey
 from peer.files.deliveries.wholes import selected_wholes
@@ -29,7 +30,8 @@ from peer.files.volume import shows_executables
 class Comparer:
     """Compares the destination of ``partial`` with the part of ``manifest`` that it has selected at
     first. The options are those of :class:`~peer.files.deliveries.update.Update`. ``owned`` is None
-    if every file may go. The methods raise :class:`OSError` and :class:`LocalError`."""
+    if every file may go. Only what lies in ``region`` is compared. The methods raise
+    :class:`OSError` and :class:`LocalError`."""
 
     def __init__(
         self,
@@ -41,16 +43,36 @@ class Comparer:
         owned: Ownership | None,
         links: bool,
         live: LiveFetch | None,
+        region: Region = WHOLE,
     ) -> None:
         self._inventory, self._partial, self._include = inventory, partial, include
         self._owned, self._links, self._live = owned, links, live
         self._top, self.selected = partial.final, partial.selected
         self._is_tree = manifest.kind is Kind.TREE
-        self.files = {manifest.files[number].path for number in self.selected.files}
-        self.directories = {"", *partial.directories} if self._is_tree else set()
-        self.wanted = self.files.union(self.directories, (x.path for x in self.selected.links))
+        self._manifest, self._all = manifest, partial.directories if region.is_whole else None
+        self.files: set[str] = set()
+        self.directories = {""} if self._is_tree else set()
+        self.wanted = {*self.directories}
+        """The version's entries in the region. These three sets grow with it."""
+        self._take(region)
         self.known: KnownFiles | None = None
         self._recorded: set[bytes] | None = None
+
+    def _take(self, region: Region) -> None:
+        self.region, manifest, selected = region, self._manifest, self.selected
+        if self._all is None:
+            self.numbers, directories, self.links = region.entries_of(manifest)
+        else:
+            self.numbers, directories, self.links = selected.files, [*self._all], selected.links
+        self.files.update(manifest.files[number].path for number in self.numbers)
+        self.directories.update(directories)
+        self.wanted.update(self.files, directories, (link.path for link in self.links))
+
+    def widen(self, paths: Iterable[str]) -> bool:
+        """Compare all at and below ``paths`` from now on, and return whether that is more."""
+        if more := {path for path in paths if not self.region.covers(path)}:
+            self._take(Region(self.region.tops | more))
+        return bool(more)
 
     def survey(self) -> Survey:
         """List the destination. Another update may have recorded a version since the last time."""
@@ -63,7 +85,7 @@ class Comparer:
                 return True
             return self.known.has_directory(directory, self._top / directory)
 
-        return Survey(self._top, self._partial.volume.owner, enters)
+        return Survey(self._top, self._partial.volume.owner, enters, self.region)
 
     def compare(
         self, manifest: Manifest, found: Survey, on_piece: OnPiece, held: set[str] | None = None
@@ -80,7 +102,7 @@ class Comparer:
         going = {path for path in extra - holders if not (own and is_within(path, own))}
         paths = (self.files if self._links else self.files - equal) | going
         paths |= (self.directories - found.entered) | (equal & self._inventory.borrowed(found))
-        paths.update(one.path for one in self.selected.links if not self._has(one, found))
+        paths.update(one.path for one in self.links if not self._has(one, found))
         if not self._is_tree:
             paths.add("")
         elif self._live is not None:
@@ -92,7 +114,7 @@ class Comparer:
     def _equal(
         self, manifest: Manifest, found: Survey, on_piece: OnPiece, *, surely: bool
     ) -> set[str]:
-        entries = [manifest.files[number] for number in self.selected.files]
+        entries = [manifest.files[number] for number in self.numbers]
         if self._links:  # each file is replaced, so only the user's need be compared
             linked = self.files if self._owned is None else self._owned.written.notes.links
             entries = [entry for entry in entries if entry.path not in linked]

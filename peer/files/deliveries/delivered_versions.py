@@ -6,6 +6,8 @@ record loses no file: what is not recognised counts as the user's.
 
 * ``CONTENT.KEY.manifest`` lists entries that a fetch may have left. ``KEY`` is a hash of the name.
   Release 0.10.0 left it out, and its subscriber's name is in a file ``kept-*``.
+* For a large version that file is empty, and :mod:`peer.files.manifests` has its entries in
+  ``*.files``.
 * ``notes`` is a map with the fields of :class:`Notes`.
 * ``settled`` belongs to live versions (:mod:`peer.files.deliveries.last_delivery`). Without that
   file, a record with a single manifest says that this version was delivered. Where files have not
@@ -25,9 +27,10 @@ from typing import Final, NamedTuple, Self
 import msgpack
 
 from peer.content.manifest import Manifest, decode
-from peer.content.paths import entry_at, is_listed, is_within, part_of, with_entries
+from peer.content.paths import entry_at, is_listed, part_of, part_within, with_entries
 from peer.files.deliveries.last_delivery import LastDelivery
 from peer.files.deliveries.records import IN_USE, identity_of, note_destination, record_directory
+from peer.files.manifests import Manifests
 from peer.files.volume import NO_ROOM
 from tracker_raft.errors import P2PError
 from tracker_raft.support.system import forks, locks
@@ -36,6 +39,8 @@ from tracker_raft.support.system.own_files import write_whole
 
 ABANDONED_S: Final = 600
 """The age from which an unfinished file of a record counts as left by a kill."""
+WHOLE_BYTES_MAX: Final = 64 * 1024
+"""A larger manifest is stored as its difference from an earlier one."""
 _DAMAGED: Final = ValueError, TypeError, KeyError, msgpack.UnpackException
 
 _log = logging.getLogger(__name__)
@@ -74,6 +79,7 @@ class WrittenVersions:
     def __init__(self, destination: Path, name: str = "") -> None:
         self.destination, self.name, self._key = destination, name, _key_of(name)
         self._directory = record_directory(destination)
+        self._large = Manifests(self._directory or Path(), ".files")
         self.manifests: dict[bytes, Manifest] = {}
         """What the fetches of this name may have left, by content id."""
         self._others: dict[str, dict[bytes, Manifest]] = {}
@@ -111,8 +117,11 @@ class WrittenVersions:
             key, content = self._stored.pop(gone)
             self._of(key).pop(content, None)
         for file in (one for one in files if one.name not in self._stored):
-            with suppress(OSError, P2PError):
-                manifest = decode(file.read_bytes())
+            with suppress(OSError, P2PError, ValueError):
+                encoded = file.read_bytes()
+                manifest = decode(encoded) if encoded else self._large.read(_content_of(file))
+                if manifest is None:
+                    continue
                 key = file.stem.partition(".")[2] or self._key_of_subscriber()
                 self._of(key).setdefault(manifest.id, manifest)
                 self._stored[file.name] = key, manifest.id
@@ -239,8 +248,8 @@ class WrittenVersions:
         behind = frozenset(x for x in missing if not self.owner_has_left(x, manifest))
         others = [one for key, one in self.manifests.items() if key != manifest.id and behind]
         self._settled = LastDelivery(manifest.id, behind) if self.syncs else LastDelivery()
-        left = _without(others, lambda path: not is_within(path, behind))
-        self._finish(left | {manifest.id: manifest})
+        left = filter(None, (part_within(one, behind) for one in others))
+        self._finish({one.id: one for one in (*left, manifest)})
 
     def _finish(self, manifests: dict[bytes, Manifest]) -> None:
         self.manifests |= manifests
@@ -263,12 +272,14 @@ class WrittenVersions:
             present = {file.name for file in self._files("*")}
             self._save_notes(directory, present)
             for file, (key, content) in files.items():
-                if file not in present:
-                    write_whole(directory / file, by_key[key][content].encode(), syncs=self.syncs)
+                if file not in present or file not in self._stored:
+                    self._write(directory / file, by_key[key][content])
                 self._stored[file] = key, content
             for file in self._stored.keys() - files.keys():
                 (directory / file).unlink(missing_ok=True)
                 del self._stored[file]
+            with suppress(ValueError):
+                self._large.keep_only(map(_content_of, self._files("*.manifest")))
             self._clear_up(directory, present)
         except (OSError, P2PError) as error:
             if isinstance(error, OSError) and error.errno in NO_ROOM:
@@ -280,6 +291,11 @@ class WrittenVersions:
                 self.destination,
                 error,
             )
+
+    def _write(self, file: Path, manifest: Manifest) -> None:
+        if is_large := len(encoded := manifest.encode()) > WHOLE_BYTES_MAX:
+            self._large.add(manifest, syncs=self.syncs)
+        write_whole(file, b"" if is_large else encoded, syncs=self.syncs)
 
     def _save_notes(self, directory: Path, present: set[str]) -> None:
         if not present:
@@ -338,6 +354,10 @@ class WrittenVersions:
 def _without(manifests: Iterable[Manifest], goes: Callable[[str], bool]) -> dict[bytes, Manifest]:
     rests = (part_of(one, lambda path: not goes(path)) for one in manifests)
     return {one.id: one for one in rests if one is not None}
+
+
+def _content_of(file: Path) -> bytes:
+    return bytes.fromhex(file.name.partition(".")[0])
 
 
 def _key_of(name: str) -> str:

@@ -35,6 +35,7 @@ from peer.files.deliveries.keep_user_edits import Switch, clear_killed_switch
 from peer.files.deliveries.kept_rights import KeptRights, give_on, warn_of_lost_access
 from peer.files.deliveries.moving_along import MovingAlong
 from peer.files.deliveries.refusals import refused_arrivals, refused_paths
+from peer.files.deliveries.region import WHOLE, Region
 from peer.files.deliveries.rename_plan import Plan
 from peer.files.deliveries.syncing import sync_all
 from peer.files.deliveries.update import Update
@@ -107,15 +108,17 @@ class Delivery:
         """Refuse what the volume cannot hold, and narrow the partial to what the destination lacks.
         Call it before the free space is checked. ``on_piece`` may raise to end the hashing."""
         live = self._live if self._is_tree else None
+        self._clear_killed_switch()
+        region = self._region()
         if live is None:
-            check_names(self._manifest, self._partial.path)
+            check_names(self._manifest, self._partial.path, region.tops)
         else:
             written = None if self._owned is None else self._owned.written
-            live.refuse(self._manifest, refused_paths(self._manifest, self._partial.path, written))
+            refused = refused_paths(self._manifest, self._partial.path, written, region.tops)
+            live.refuse(self._manifest, refused)
             live.refuse(self._manifest, live.room.crowded_out)
-        self._clear_killed_switch()
         if self._replaces() and (self._is_tree or not self._links):
-            self._partial.narrow(self._compare().begin(on_piece))
+            self._partial.narrow(self._compare(region).begin(on_piece))
         if live is not None:
             self._leave_out_refused(live)
         if self.inventory is not None and not self._links:
@@ -125,12 +128,20 @@ class Delivery:
         if self._owned is not None and self._update:
             clear_killed_switch(self._owned)
 
+    def _region(self) -> Region:
+        """Return what must be compared. The user's equal files belong to it, to stay the user's."""
+        owned = self._protecting
+        is_plain = self._is_tree and not self._include and self._partial.selected.whole
+        if self.inventory is None or owned is None or not is_plain or not self._replaces():
+            return WHOLE
+        return self.inventory.region(self._manifest, owned.written.notes.unwritten)
+
     @property
     def _protecting(self) -> Ownership | None:
         """The terms that protect the user's files, or None if every file may go."""
         return None if self._owned is None or self._owned.deletes else self._owned
 
-    def _compare(self) -> Update:
+    def _compare(self, region: Region = WHOLE) -> Update:
         manifests = None if self._owned is None else self._owned.written.manifests
         self.inventory = self.inventory or Inventory(self._destination, manifests=manifests)
         self.changes = Update(
@@ -142,6 +153,7 @@ class Delivery:
             by_file=self._by_file,
             links=self._links,
             live=self._live,
+            region=region,
         )
         return self.changes
 
@@ -231,7 +243,7 @@ class Delivery:
         if not self._is_synced and self.syncs():
             self._sync(self._entries())
             if self.changes is not None and self.inventory is not None:
-                staying = self.changes.staying.union(self.changes.renamed.values())
+                staying = self.changes.staying_among(self.inventory.unsynced)
                 self.inventory.sync(staying, is_plain=self._volume.is_plain)
             self._is_synced = True
 

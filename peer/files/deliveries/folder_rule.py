@@ -85,7 +85,7 @@ class FolderRule:
         what ``versions`` raises."""
         written = self._written
         is_replaceable = not self._top.is_symlink() and (self._top.is_dir() or self._top.is_file())
-        if not is_replaceable or is_vacant(self._top) or self._owned.is_as_left:
+        if not is_replaceable or is_vacant(self._top) or self._owned.is_as_left(self._inventory):
             return False
         self._take_up_cached_record()
         is_copy = self._has_any(written.manifests.values())

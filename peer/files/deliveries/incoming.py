@@ -135,6 +135,11 @@ class IncomingFiles(PieceFiles):
         """The user's entries at the destination that the version lacks."""
         return set() if (changes := self._delivery.changes) is None else changes.first.own
 
+    @property
+    def old_version(self) -> Manifest | None:
+        """The version whose files are replaced, if that is known without a look at all files."""
+        return None if (changes := self._delivery.changes) is None else changes.old_version
+
     def can_finish_in_part(self) -> bool:
         """Return whether this is a live version, and there is something to deliver besides the
         files that lack pieces: the other changes of an update, or a complete file."""

@@ -8,47 +8,42 @@ Rules
 * A link or a rename changes only the change time. After making one, a fetch takes the new stamps.
 * Before an update replaces or deletes a file, it asks :meth:`Inventory.hashed`. That answers only
   for files that this fetch has read.
-* The record is in the user's hash cache. Without it, the files are hashed.
-
-The record is a map:
-
-* ``content`` is the id of the version that was delivered last. ``name`` is its name if it is a
-  single file, which has no other record. Release 0.10.0 also gave that of a directory.
-* ``manifest`` is its manifest, unless the record of the destination has that.
-* ``stamps`` joins those of its files, with zeros for an unknown or a borrowed one. ``reliable``
-  says whether they prove the bytes. Otherwise they only say which files are the destination's own.
-* ``mount`` is None if those files were synced. Otherwise they count only in that mount.
+* The record is in the user's hash cache (:mod:`peer.files.deliveries.recorded_stamps`). Without it,
+  the files are hashed.
 """
 
 from __future__ import annotations
 
 import os
 import stat
-from collections.abc import Callable, Container, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
-from itertools import chain, starmap
+from itertools import starmap
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
-from peer.content.manifest import FileEntry, Kind, Manifest, decode, parents_of
+from peer.content.comparing import changed_paths
+from peer.content.manifest import FileEntry, Manifest, parents_of, path_of
+from peer.content.paths import numbers_of
 from peer.content.pieces import HASH_BYTES
+from peer.files.deliveries.recorded_stamps import Known, RecordedStamps
+from peer.files.deliveries.region import WHOLE, Region
 from peer.files.deliveries.stamps import are_reliable, file_clock_ns, mount_of, show_writes
 from peer.files.deliveries.survey import Survey
 from peer.files.deliveries.syncing import sync_all
+from peer.files.deliveries.watched_copy import WatchedCopy
 from peer.files.holes import next_data, zero_hash
 from peer.files.partials.resume import Found, PossiblePiece, hash_candidates
-from peer.files.source import hash_cache
 from peer.files.source.hash_cache import (
-    STAMPS_BYTES,
     modification_time_in,
     same_but_change_time,
     size_in,
     stamps_of,
 )
 from peer.files.source.scan import HashProgress, Scanned, SourceFile, scan
-from tracker_raft.errors import P2PError
 
-_UNKNOWN: Final = bytes(STAMPS_BYTES)
+FILES_PER_DOUBT: Final = 8
+"""Comparing one path by itself takes as long as comparing this many files in a row."""
 
 OnPiece = Callable[[], object]
 """A callback that runs in the caller's thread before each piece is read. It may raise."""
@@ -59,6 +54,7 @@ class Inventory:
 
     With ``verify``, the recorded stamps prove nothing from now on. ``manifests`` are the versions
     in the record of the destination, by their ids. ``name`` is the one that is fetched.
+    With ``watched``, a large folder is listed only once.
     """
 
     def __init__(
@@ -68,26 +64,35 @@ class Inventory:
         verify: bool = False,
         manifests: Mapping[bytes, Manifest] | None = None,
         name: str = "",
+        watched: WatchedCopy | None = None,
     ) -> None:
-        self._top, self._manifests, self._name = top, manifests, name
-        self._key = f"fetched to {top.parent.resolve() / top.name}"
+        self._top, self._manifests = top, {} if manifests is None else manifests
+        self._name, self._watched = name, watched
         self.is_reliable = are_reliable(top)
-        self.version: Manifest | None = None
+        load = RecordedStamps if watched is None else watched.record_of
+        self._record: RecordedStamps | None = (record := load(top, self._manifests))
+        if verify:  # also if this fetch fails
+            record.distrust()
+        self.version = record.version
         """The version that was delivered last. The files may have changed since."""
+        self.name = record.name
+        """The name under which that was fetched, if the record has it."""
         self.scanned: Manifest | None = None
         """The result of the last :meth:`scan`."""
         self.upsets = 0
         """How often the destination has changed under this fetch."""
-        self._known: dict[str, tuple[bytes, FileEntry]] = {}
+        is_kept = record.mount is None or record.mount == mount_of(top)
+        self._trusts_record = self.is_reliable and is_kept and record.is_reliable
+        self._recorded = record.files
+        self._learned: dict[str, Known | None] = {}
+        """What this fetch knows beyond the record. None means that the record is wrong."""
         self._read: set[str] = set()
         self._guessed: set[str] = set()
-        self._unsynced: set[str] = set()
-        self._recorded: dict[str, tuple[bytes, FileEntry]] = {}
+        is_synced = record.mount is None or not self._trusts_record
+        self.unsynced: set[str] = set() if is_synced else {*record.files}
+        """The known files that may not be on the disk yet."""
         self.borrowed_times: list[int] = []
         """The modification times of the borrowed files that :meth:`save_unchanged` has found."""
-        self._record: dict[str, Any] = {}
-        with suppress(P2PError):
-            self._load(verify=verify)
 
     def place_of(self, path: str) -> str:
         return f"{self._top}/{path}" if path else str(self._top)
@@ -95,14 +100,57 @@ class Inventory:
     @property
     def versions(self) -> list[Manifest]:
         """The versions that were delivered to the destination, the last one first."""
-        found = (self.version, *(self._manifests or {}).values())
+        found = (self.version, *self._manifests.values())
         return [*{one.id: one for one in found if one is not None}.values()]
 
     # -- what is known ----------------------------------------------------------------------------
 
+    def _known(self, path: str) -> Known | None:
+        if path in self._learned or not self._trusts_record:
+            return self._learned.get(path)
+        return self._recorded.get(path)
+
+    def _doubts(self) -> set[str] | None:
+        version, record, watched = self.version, self._record, self._watched
+        if watched is None or version is None or record is None or record.version is not version:
+            return None
+        if self.upsets or not self._trusts_record or version.id not in self._manifests:
+            return None
+        return watched.doubts()
+
+    def is_as_recorded(self) -> bool:
+        """Return whether the destination is known to hold :attr:`version`, and nothing else."""
+        return self._doubts() == set()
+
+    def region(self, new: Manifest | None = None, also: Iterable[str] = ()) -> Region:
+        """Return where the destination may differ now from :attr:`version` or from ``new``, with
+        the paths ``also``. That is everywhere, unless it is watched."""
+        if (version := self.version) is None or (paths := self._doubts()) is None:
+            return WHOLE
+        paths.update(also, () if new is None else changed_paths(version, new))
+        is_small = "" not in paths and len(paths) * FILES_PER_DOUBT <= len(version.files)
+        return Region(paths) if is_small else WHOLE
+
+    def release(self, paths: Iterable[str]) -> None:
+        """Note that a delivery is about to replace ``paths``, with all that is below them."""
+        if self._watched is not None:
+            self._watched.release(paths)
+
+    def source_of(self, entry: FileEntry) -> SourceFile | None:
+        """Return the file that is known to have held ``entry``, with the stamps of that time."""
+        known = None if entry.path in self._guessed else self._known(entry.path)
+        if known is None or not _is_same(known[1], entry, by_mode=False):
+            return None
+        return self._source(entry.path, known[0])
+
+    def _source(self, path: str, stamps: bytes) -> SourceFile:
+        return SourceFile(
+            self.place_of(path), size_in(stamps), modification_time_in(stamps), stamps
+        )
+
     def entry(self, path: str, stamps: bytes) -> FileEntry | None:
         """Return what the file with these stamps holds, or probably holds."""
-        known = self._known.get(path)
+        known = self._known(path)
         return known[1] if known is not None and known[0] == stamps else None
 
     def hashes(self, path: str, stamps: bytes, piece_bytes: int) -> bytes | None:
@@ -134,6 +182,8 @@ class Inventory:
     ) -> tuple[set[str], set[str]]:
         """Return the files of ``version`` that the destination lacks, and those that have other
         bytes. With ``needs_all``, it returns at the first absent one."""
+        if version is self.version and self.is_as_recorded():
+            return set(), set()
         files, found, absent = version.files, dict[str, bytes](), set[str]()
         for entry in files:  # no listing: a volume that ignores case may list other spellings
             try:
@@ -150,9 +200,8 @@ class Inventory:
         """Return the files of ``version`` if the destination has them all, whatever else it has."""
         if any(self.absent_and_different(version, on_piece, needs_all=True)):
             return None
-        stamps = ((self.place_of(x.path), self._known[x.path][0]) for x in version.files)
-        sources = (SourceFile(x, size_in(one), modification_time_in(one), one) for x, one in stamps)
-        return Scanned(version, tuple(sources))
+        known = filter(None, map(self._known, map(path_of, version.files)))
+        return Scanned(version, tuple(self._source(entry.path, stamps) for stamps, entry in known))
 
     def borrowed(self, found: Survey) -> set[str]:
         """Return the files that may be hard links to a store or to a loaded version. A file whose
@@ -163,11 +212,6 @@ class Inventory:
             for path in found.shared
             if not (path in recorded and same_but_change_time(recorded[path][0], found.files[path]))
         }
-
-    @property
-    def name(self) -> str:
-        """The name under which :attr:`version` was fetched, if the record has it."""
-        return name if isinstance(name := self._record.get("name"), str) else ""
 
     def equal(
         self,
@@ -187,7 +231,7 @@ class Inventory:
         for entry in entries:
             if (stamps := found.get(path := entry.path)) is None:
                 continue
-            known = self._known.get(path)
+            known = self._known(path)
             if known is not None and known[0] == stamps:
                 if known[1] is entry or _is_same(known[1], entry, by_mode):
                     if path not in guessed:
@@ -274,8 +318,8 @@ class Inventory:
 
     def note(self, entry: FileEntry, stamps: bytes, from_ns: int, *, is_synced: bool) -> None:
         """Record that the file with these stamps held ``entry`` at the time ``from_ns``."""
-        self._known[entry.path] = stamps, entry
-        (self._unsynced.discard if is_synced else self._unsynced.add)(entry.path)
+        self._learned[entry.path] = stamps, entry
+        (self.unsynced.discard if is_synced else self.unsynced.add)(entry.path)
         if self.is_reliable and show_writes(stamps, from_ns):
             self._guessed.discard(entry.path)
         else:
@@ -283,57 +327,40 @@ class Inventory:
 
     def sync(self, paths: set[str], *, is_plain: bool) -> None:
         """Make sure that the known files ``paths`` are on the disk. Raises :class:`OSError`."""
-        if files := paths & self._unsynced:
-            places = map(self.place_of, chain(files, parents_of(files), [""]))
-            sync_all(places, self._top, is_plain=is_plain, may_be_gone=True)
-            self._unsynced -= files
+        if files := paths & self.unsynced:
+
+            def entries() -> Iterator[str]:  # many are synced at once, and never listed
+                yield from files
+                yield from parents_of(files)
+                yield ""
+
+            sync_all(map(self.place_of, entries()), self._top, is_plain=is_plain, may_be_gone=True)
+            self.unsynced -= files
 
     def restamp(self, path: str, place: str | Path | None = None) -> None:
         """Take the new stamps of a file that this fetch has just linked, unlinked or moved, and
         that is now at ``place``. Any other change makes it unknown."""
-        if (known := self._known.pop(path, None)) is not None:
+        if (known := self._known(path)) is not None:
+            self._learned[path] = None
             with suppress(OSError):
                 status = os.lstat(place or self.place_of(path))
                 stamps, entry = stamps_of(status), known[1]
                 if same_but_change_time(stamps, known[0]) and _runs(status) == entry.executable:
-                    self._known[path] = stamps, entry
+                    self._learned[path] = stamps, entry
 
     def forget(self) -> None:
         """Free the memory, once the fetch has ended."""
-        self._known, self._recorded, self._record = {}, {}, {}
-        self._read, self._guessed, self._unsynced = set(), set(), set()
-        self.version = self.scanned = None
+        self._learned, self._recorded = {}, {}
+        self._read, self._guessed, self.unsynced = set(), set(), set()
+        self.version = self.scanned = self._record = None
 
     # -- the record -------------------------------------------------------------------------------
-
-    def _load(self, *, verify: bool) -> None:
-        cache = hash_cache.from_environment()
-        record = self._record = {} if cache is None else cache.read(self._key)
-        content, encoded, joined = (record.get(key) for key in ("content", "manifest", "stamps"))
-        if not isinstance(content, bytes) or not isinstance(joined, bytes):
-            return
-        version = (self._manifests or {}).get(content)
-        if version is None and isinstance(encoded, bytes):
-            version = decode(encoded)
-        self.version = version
-        if verify and cache is not None and record.get("reliable"):  # also if this fetch fails
-            cache.write(self._key, record := self._record | {"reliable": False})
-            self._record = record
-        if version is None:
-            return
-        self._recorded = {
-            entry.path: (joined[at : at + STAMPS_BYTES], entry)
-            for entry, at in zip(version.files, range(0, len(joined), STAMPS_BYTES), strict=False)
-        }
-        mount = record.get("mount", b"")
-        is_kept = mount is None or mount == mount_of(self._top)
-        if self.is_reliable and is_kept and record.get("reliable") is True:
-            self._known = {**self._recorded}
-            self._unsynced = set() if mount is None else {*self._known}
 
     def save_unchanged(self, version: Manifest) -> None:
         """Record that the destination has held ``version`` without a delivery. It raises
         nothing."""
+        if version is self.version and not self.unsynced and self.is_as_recorded():
+            return
         paths = {entry.path for entry in version.files}
         found = Survey(self._top, os.geteuid(), parents_of(paths).__contains__)
         borrowed = self.borrowed(found) & paths
@@ -343,33 +370,31 @@ class Inventory:
                 self.sync(paths, is_plain=True)
         self.save(version, without=borrowed)
 
-    def save(self, version: Manifest, *, without: Container[str] = ()) -> None:
+    def save(self, version: Manifest, *, without: Collection[str] = ()) -> None:
         """Record that the destination holds ``version``, or a part of it, but not the stamps of
         the files ``without``. It raises nothing."""
-        if (cache := hash_cache.from_environment()) is None:
+        if (record := self._record) is None:
             return
-        stamps, is_synced = list[bytes](), True
-        known, unsure = self._known, self._guessed if self.is_reliable else ()
-        for entry in version.files:
-            one = known.get(path := entry.path)
+        if self._trusts_record and record.version is not None:
+            paths = changed_paths(record.version, version).union(self._learned, without)
+        else:
+            paths = {*self._recorded, *map(path_of, version.files)}
+        changes: dict[str, Known | None] = dict.fromkeys(paths)
+        unsure = self._guessed if self.is_reliable else ()
+        for entry in map(version.files.__getitem__, numbers_of(version, paths)):
+            one = self._known(path := entry.path)
             is_same = one is not None and (one[1] is entry or one[1] == entry)
             if one is not None and is_same and path not in unsure and path not in without:
-                stamps.append(one[0])
-                is_synced = is_synced and path not in self._unsynced
-            else:
-                stamps.append(_UNKNOWN)
-        record = {
-            "content": version.id,
-            "name": self._name if version.kind is Kind.FILE else "",
-            "stamps": b"".join(stamps),
-            "reliable": self.is_reliable,
-            "mount": None if is_synced else mount_of(self._top) or b"",
-        }
-        if version.id not in (self._manifests or ()):
-            record["manifest"] = version.encode()
-        if record != self._record:
-            cache.write(self._key, record)
-        self._record = record
+                changes[path] = one if one[1] is entry else (one[0], entry)
+        is_synced = not any(changes.get(x, self._recorded.get(x)) for x in self.unsynced)
+        record.advance(
+            version,
+            changes,
+            name=self._name,
+            is_reliable=self.is_reliable,
+            mount=None if is_synced else mount_of(self._top) or b"",
+            has_manifest=version.id in self._manifests,
+        )
 
 
 def _is_same(one: FileEntry, other: FileEntry, by_mode: bool) -> bool:

@@ -80,7 +80,7 @@ class Switch:
     def run(self, part: Path, plan: Plan, moved: MovingAlong, *, durable: bool) -> bool:
         """Move the entries of ``part``, and return whether something is left at that path."""
         merger, top = self.merger, self._top
-        merger.scope = plan.scope
+        merger.scope, merger.region = plan.scope, plan.region
         merger.recover_file()
         if plan.merges or not exists(top) or (self._owned is not None and has_spare(top)):
             merger.bin = part if is_directory(part) and is_directory(top) else None

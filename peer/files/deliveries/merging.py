@@ -29,6 +29,7 @@ from peer.files.deliveries.inventory import Inventory
 from peer.files.deliveries.known_files import AllFiles
 from peer.files.deliveries.ownership import Ownership
 from peer.files.deliveries.refusals import OF_ONE_ENTRY
+from peer.files.deliveries.region import WHOLE
 from peer.files.descending import Descent, descend
 from peer.files.destination import exists, is_directory, is_no_content, is_partial, part_path
 from peer.files.final_name import Appeared, check_arrived, forget_directory, give_name
@@ -63,6 +64,8 @@ class Merger:
         self.files = Displacer(destination, self.known, self.is_needed, on_aside)
         self.scope: set[str] | None = None
         """The entries that patterns select. Nothing else is removed. None means everything."""
+        self.region = WHOLE
+        """The part of the destination outside which nothing differs."""
         self.bin: Path | None = None
         """A directory that takes removed entries, so that each goes in one step."""
         self.changed: set[Path] = set()
@@ -161,7 +164,7 @@ class Merger:
 
     def _names_in(self, path: str) -> set[str]:
         """List a directory of the destination, after clearing what a kill has left in it."""
-        names = set(os.listdir(place := self._top / path))  # noqa: PTH208
+        names, place = self._listed(path), self._top / path
         if self._owned is None:
             return names
         hidden = {one: name for one in names if (name := displaced_name(one)) is not None}
@@ -169,7 +172,12 @@ class Merger:
             inside = path_in(path, one)
             if not self.is_needed(inside) and not self._owned.written.lists(inside):
                 self.files.recover(place / name, path_in(path, name))
-        return set(os.listdir(place)) if hidden else names  # noqa: PTH208
+        return self._listed(path) if hidden else names
+
+    def _listed(self, path: str) -> set[str]:
+        if (names := self.region.names_in(path)) is None:
+            return set(os.listdir(self._top / path))  # noqa: PTH208
+        return {name for name in names if os.path.lexists(self._top / path / name)}
 
     def _keeps_edit(self, path: str) -> bool:
         if self._live is None or self._owned is None or not self._owned.follows:

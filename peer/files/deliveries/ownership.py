@@ -18,10 +18,11 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from peer.content.manifest import FileEntry, Manifest
-from peer.content.paths import entry_at, is_within, part_of
+from peer.content.paths import entry_at, is_within, numbers_of, part_of
 from peer.files.deliveries.delivered_versions import WrittenVersions
 from peer.files.deliveries.known_files import KnownFiles
 from peer.files.deliveries.records import was_shared
+from peer.files.deliveries.region import WHOLE
 from peer.progress import Fetched
 from tracker_raft.support.output.last_resort import always_heard
 from tracker_raft.support.output.units import first_few
@@ -87,7 +88,7 @@ class Ownership:
         known, new = self.known(inventory), {one.path: one.hashes for one in equal if one.size}
         marked = new.keys() & written.notes.unwritten
         for manifest in [*written.manifests.values()]:
-            for entry in manifest.files:
+            for entry in map(manifest.files.__getitem__, numbers_of(manifest, new)):
                 if new.get(entry.path) == entry.hashes:
                     del new[entry.path]
         return marked.union(x for x in new if not known.has(x, written.destination / x))
@@ -160,13 +161,16 @@ class Ownership:
         whether it is still the same."""
         self.written.left_as = self._folder_now()
 
-    @property
-    def is_as_left(self) -> bool:
-        """Whether this subscriber's last fetch has left the destination as a copy of its name, and
-        no entry at its top has come or gone since."""
+    def is_as_left(self, inventory: Inventory) -> bool:
+        """Return whether the last fetch has left the destination as a copy of its name, and it is
+        unchanged. For a running subscriber it is enough that no entry at its top has come or gone,
+        or that few entries were reported."""
         written = self.written
-        is_plain = bool(written.manifests) and not written.others and not written.notes.unwritten
-        return is_plain and written.left_as is not None and written.left_as == self._folder_now()
+        if not written.manifests or written.others or written.notes.unwritten:
+            return False
+        if written.left_as is None:
+            return inventory.is_as_recorded()
+        return written.left_as == self._folder_now() or inventory.region() is not WHOLE
 
     def _folder_now(self) -> tuple[int, int] | None:
         with suppress(OSError):

@@ -43,15 +43,15 @@ OF_ONE_ENTRY: Final = (
 
 
 def refused_paths(
-    manifest: Manifest, part: Path, written: WrittenVersions | None
+    manifest: Manifest, part: Path, written: WrittenVersions | None, tops: set[str]
 ) -> dict[str, str]:
-    """Return what no file system like that of ``part`` can hold. Of two names that are one there,
-    the one that has arrived before stays. Raises :class:`OSError`."""
+    """Return what no file system like that of ``part`` can hold, at and below ``tops``. Of two
+    names that are one there, the one that has arrived before stays. Raises :class:`OSError`."""
 
     def comes_late(path: str) -> bool:
         return written is not None and (path in written.settled.behind or not written.lists(path))
 
-    return {one.path: one.cause for one in misfits(manifest, part, comes_late)}
+    return {one.path: one.cause for one in misfits(manifest, part, tops, comes_late)}
 
 
 def refused_arrivals(

@@ -24,6 +24,7 @@ from typing import NamedTuple
 from peer.files.deliveries.differences import Differences, parent_of
 from peer.files.deliveries.displacing import is_displaced
 from peer.files.deliveries.ownership import Ownership
+from peer.files.deliveries.region import WHOLE, Region
 from peer.files.deliveries.survey import Survey
 from peer.files.destination import is_filled, is_no_content, works_in
 from peer.files.mounts import mount_below
@@ -57,6 +58,8 @@ class Plan(NamedTuple):
     merges: bool
     """Whether each file moves by itself, and not each step in one rename."""
     scope: set[str] | None = None
+    region: Region = WHOLE
+    """The part of the destination outside which nothing differs."""
 
 
 class RenamePlanner:

@@ -3,12 +3,14 @@ link."""
 
 from __future__ import annotations
 
+import errno
 import os
 import stat
 from collections.abc import Callable, Iterable
 from contextlib import ExitStack, suppress
 from pathlib import Path
 
+from peer.files.deliveries.region import WHOLE, Region
 from peer.files.source.hash_cache import stamps_of
 
 _DIRECTORY = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
@@ -18,10 +20,12 @@ class Survey:
     """The entries at and below ``top``, by their paths in the tree. ``top`` itself is ``""``.
 
     ``enters`` says which directories to read. ``owner`` is the one that the volume shows for this
-    user's files.
+    user's files. The entries outside ``region`` are left out.
     """
 
-    def __init__(self, top: Path, owner: int, enters: Callable[[str], bool]) -> None:
+    def __init__(
+        self, top: Path, owner: int, enters: Callable[[str], bool], region: Region = WHOLE
+    ) -> None:
         self.files: dict[str, bytes] = {}
         """The stamps of each regular file."""
         self.shared: set[str] = set()
@@ -32,7 +36,7 @@ class Survey:
         """The directories, the symlinks and all that is no regular file."""
         self.entered: set[str] = set()
         """The directories that were read to their end."""
-        self._owner = owner
+        self._owner, self._region = owner, region
         pending: list[str] = []
         with suppress(OSError):
             self._add("", os.lstat(top), pending)
@@ -45,11 +49,16 @@ class Survey:
         inside, files, owner = f"{directory}/" if directory else "", self.files, self._owner
         with ExitStack() as ends:
             ends.callback(os.close, fd := os.open(place, _DIRECTORY))
-            for name in os.listdir(fd):  # noqa: PTH208
+            names = self._region.names_in(directory)
+            for name in os.listdir(fd) if names is None else names:  # noqa: PTH208
                 try:
                     status = os.lstat(name, dir_fd=fd)
-                except FileNotFoundError:
+                except FileNotFoundError, UnicodeEncodeError:
                     continue
+                except OSError as error:
+                    if error.errno == errno.ENAMETOOLONG:
+                        continue
+                    raise
                 if stat.S_ISREG(status.st_mode) and status.st_nlink == 1 and status.st_uid == owner:
                     files[inside + name] = stamps_of(status)
                 else:

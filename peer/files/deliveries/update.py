@@ -8,6 +8,8 @@ Rules
   this destination's own before it got that name (:meth:`Inventory.borrowed`).
 * The destination is compared twice. The first time decides what goes into the partial. Only the
   second one, just before the move, decides what stays. If more differs by then, the fetch repeats.
+* In a large folder, it compares only a region (:mod:`peer.files.deliveries.watched_copy`), and all
+  files outside it stay. The region grows by each directory that a step replaces.
 * What changes at one moment without this module still does, in the smallest step that can do it
   (:mod:`peer.files.deliveries.rename_plan`). If that step replaces a directory, the files that stay
   in it get hard links in the partial. Where that is impossible they are copied.
@@ -32,8 +34,7 @@ from typing import Final
 
 from peer.content.file_filter import FileSelection
 from peer.content.manifest import FileEntry, Kind, Manifest, parents_of
-from peer.content.paths import is_within
-from peer.content.pieces import HASH_BYTES
+from peer.content.paths import is_within, numbers_of, pieces_with
 from peer.content.ranges import Ranges
 from peer.files.deliveries.arrivals import set_time
 from peer.files.deliveries.comparison import Comparer
@@ -42,9 +43,11 @@ from peer.files.deliveries.displacing import is_displaced
 from peer.files.deliveries.inventory import Inventory, OnPiece
 from peer.files.deliveries.moving_along import MovingAlong
 from peer.files.deliveries.ownership import Ownership
+from peer.files.deliveries.region import WHOLE, Region
 from peer.files.deliveries.rename_plan import Comparison, Plan, RenamePlanner
 from peer.files.deliveries.renames import renamed_files
 from peer.files.deliveries.stamps import file_clock_after
+from peer.files.deliveries.survey import Survey
 from peer.files.descending import make_directories
 from peer.files.destination import is_no_content
 from peer.files.live_fetch import LiveFetch
@@ -62,6 +65,8 @@ from peer.files.volume import NO_ROOM, takes_links
 UPSETS_MAX: Final = 2
 """After the destination has changed this often under a fetch, the fetch copies all files. No
 further change can fail it then."""
+SEARCHED_MAX: Final = 8
+"""The most lacking pieces whose hashes are first looked for one by one."""
 
 
 class Update:
@@ -85,11 +90,19 @@ class Update:
         by_file: bool,
         links: bool = False,
         live: LiveFetch | None = None,
+        region: Region = WHOLE,
     ) -> None:
         self._inventory, self._partial, self._manifest = inventory, partial, manifest
         self._links, self._live = links, live
         compared = self._comparer = Comparer(
-            inventory, partial, manifest, include=include, owned=owned, links=links, live=live
+            inventory,
+            partial,
+            manifest,
+            include=include,
+            owned=owned,
+            links=links,
+            live=live,
+            region=region,
         )
         self._selected, self._files = compared.selected, compared.files
         self._directories, self._wanted = compared.directories, compared.wanted
@@ -101,7 +114,8 @@ class Update:
             by_file=by_file or live is not None,
         )
         self.staying: set[str] = set()
-        """The files that are left out of the partial, because their paths have them."""
+        """The files that are left out of the partial, because their paths have them. Those outside
+        the region are not listed."""
         self.renamed: dict[str, str] = {}
         """The files that are left out because other paths have them, each with that path."""
         self.arriving: set[str] = set()
@@ -117,7 +131,7 @@ class Update:
         found = self._comparer.survey()
         if found.shared and drop_links(self._partial.final):  # a killed update may have left them
             found = self._comparer.survey()
-        first = self.first = self.last = self._comparer.compare(self._manifest, found, on_piece)
+        first = self.first = self.last = self._compare(found, on_piece)
         is_upset = self._inventory.upsets >= UPSETS_MAX
         if self._manifest.kind is not Kind.TREE or self._links or is_upset:
             return self._selected
@@ -131,6 +145,33 @@ class Update:
         others = self._files - self.staying - self._left_out()
         self.renamed = self._find_renamed(others & first.differences.paths, on_piece)
         return self._selection_of((first.differences.paths | others) - self.renamed.keys())
+
+    def _compare(
+        self, found: Survey, on_piece: OnPiece, held: set[str] | None = None
+    ) -> Comparison:
+        comparer = self._comparer
+        while True:
+            compared = comparer.compare(self._manifest, found, on_piece, held)
+            if comparer.region.is_whole or not comparer.widen(self._planner.plan(compared).steps):
+                return compared
+            found = comparer.survey()
+
+    def staying_among(self, paths: set[str]) -> set[str]:
+        """Return those of the destination's files ``paths`` that stay, at any path."""
+        unseen = set() if self._comparer.region.is_whole else paths - self.first.found.files.keys()
+        return unseen | paths & self.staying.union(self.renamed.values())
+
+    @property
+    def old_version(self) -> Manifest | None:
+        """The version whose files this update replaces, if that is known without a survey."""
+        version, stamps = self._inventory.version, self.first.found.files
+        if version is None or self._comparer.region.is_whole:
+            return None
+        for number in numbers_of(version, self._destroyed(self.first)):
+            source = self._inventory.source_of(entry := version.files[number])
+            if source is None or source.stamps != stamps[entry.path]:
+                return None
+        return version
 
     def _plan(self, compared: Comparison) -> Plan:
         plan = self._planner.plan(compared)
@@ -180,10 +221,10 @@ class Update:
 
     def _selection_of(self, paths: set[str]) -> FileSelection:
         manifest, pieces = self._manifest, Ranges()
-        files = [n for n in self._selected.files if manifest.files[n].path in paths]
+        files = numbers_of(manifest, paths & self._files)
         for run in map(manifest.pieces.pieces_of, files):
             pieces.add(run.first, run.end)
-        links = [link for link in self._selected.links if link.path in paths]
+        links = [link for link in self._comparer.links if link.path in paths]
         size = sum(manifest.files[number].size for number in files)
         directories = sorted(self._directories & paths - {""})
         return FileSelection(files, directories, links, pieces, size, False)
@@ -218,22 +259,28 @@ class Update:
 
     def staying_pieces(self, hashes: Iterable[bytes]) -> Iterator[PossiblePiece]:
         """Yield a place in the files that stay for each of ``hashes`` that they have."""
-        lacking, piece_bytes = set(hashes), self._manifest.piece_bytes
-        for entry in self._manifest.files if lacking and self.staying else ():
-            if entry.size <= piece_bytes and entry.hashes not in lacking:
-                continue
-            for piece, offset in enumerate(range(0, entry.size, piece_bytes)):
-                digest = entry.hashes[piece * HASH_BYTES : (piece + 1) * HASH_BYTES]
-                if digest in lacking and entry.path in self.staying:
-                    lacking.remove(digest)
-                    place = self._inventory.place_of(entry.path)
-                    yield PossiblePiece(place, offset, min(piece_bytes, entry.size - offset))
+        manifest, lacking, is_whole = self._manifest, set(hashes), self._comparer.region.is_whole
+        if len(lacking) <= SEARCHED_MAX:  # a search of the bytes is far cheaper than the list
+            lacking = {digest for digest in lacking if manifest.encode().count(digest) > 1}
+        if not lacking or (is_whole and not self.staying):
+            return
+        for piece in pieces_with(manifest.files, b"".join(lacking)):
+            (span,) = manifest.pieces.spans(piece, 1)
+            path = manifest.files[span.file].path
+            digest = manifest.hash_of(span.file, span.piece_of_file)
+            if digest in lacking and (
+                path in self.staying or not (is_whole or path in self._files)
+            ):
+                lacking.remove(digest)
+                yield PossiblePiece(self._inventory.place_of(path), span.offset, span.length)
 
     def open(self, path: str) -> int:
         """Open a file that stays, to serve it. Raises :class:`OSError`, also if it has changed."""
         flags = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
         fd = os.open(self._inventory.place_of(path := self.renamed.get(path, path)), flags)
-        now, before = stamps_of(os.fstat(fd)), self.first.found.files[path]
+        now, before = stamps_of(os.fstat(fd)), self.first.found.files.get(path)
+        if before is None:  # it is outside the region; the reader hashes each piece
+            return fd
         is_renumbered = not self._partial.volume.is_plain and size_in(now) == size_in(before)
         is_linked = bool(self.linked) and same_but_change_time(now, before)
         if now != before and not (is_renumbered or is_linked):
@@ -255,14 +302,16 @@ class Update:
         selected, self._manifest = self._partial.selected, manifest
         held = {manifest.files[number].path for number in selected.files}
         held.update(self._partial.directories, (link.path for link in selected.links), [""])
-        found = self._comparer.survey()
-        last = self.last = self._comparer.compare(manifest, found, on_piece, held | {*self.renamed})
+        if not self._comparer.region.is_whole:
+            self._comparer.widen(self._inventory.region().tops)
+        last = self.last = self._compare(self._comparer.survey(), on_piece, held | {*self.renamed})
         self.renamed = {x: old for x, old in self.renamed.items() if x in last.differences.paths}
         if lacking := (last.differences.paths & self._wanted) - held - self.renamed.keys():
             raise self._upset(min(lacking))
         replaced = self._make_directories(self._plan(last), held)
         if not self.moved.link(self._partial, self._own_in(replaced, last), on_piece):
             replaced = self._make_directories(self._planner.merging(last), held)
+        self._inventory.release(self.plan.steps)
         files = self._files - self._left_out()
         unchanged = files - last.differences.paths
         moved = self._files_in(replaced, unchanged)
@@ -278,7 +327,7 @@ class Update:
 
     def _make_directories(self, plan: Plan, held: set[str]) -> set[str]:
         """Take ``plan``, and return the directories that it replaces."""
-        self.plan, last = plan, self.last
+        self.plan, last = plan._replace(region=self._comparer.region), self.last
         replaced = self._replaced_by(plan, last)
         for directory in sorted(replaced | (self._directories & last.differences.ways.keys())):
             if directory not in held:
@@ -317,7 +366,7 @@ class Update:
     def _keep_symlinks_and_directories(self, replaced: set[str], held: set[str]) -> None:
         """Give the unchanged entries that cannot be linked their old times."""
         found, differences = self.last.found, self.last.differences
-        links = [one for one in self._selected.links if parent_of(one.path) in replaced]
+        links = [one for one in self._comparer.links if parent_of(one.path) in replaced]
         if (live := self._live) is not None:
             links = [one for one in links if not live.leaves_out(one.path)]
         for link in links:
@@ -339,7 +388,7 @@ class Update:
     def already_right(self) -> Iterator[FileEntry]:
         """Yield the files of the version whose bytes the destination has had before."""
         found, equal = self.last.found.files, self.last.equal
-        for entry in map(self._manifest.files.__getitem__, self._selected.files):
+        for entry in map(self._manifest.files.__getitem__, self._comparer.numbers):
             if entry.path in equal:
                 yield entry
             elif (stamps := found.get(entry.path)) is not None:

@@ -24,7 +24,7 @@ Layout: a line with the version, the SHA-256 of the rest, and one msgpack map: `
 ``files``: from the path inside the tree to stamps and joined hashes. The piece size follows from
 the number of hashes, except for a single piece, whose hash does not depend on it. The
 destinations of fetches have files here too, with another map
-(:mod:`peer.files.deliveries.inventory`).
+(:mod:`peer.files.deliveries.recorded_stamps`).
 """
 
 from __future__ import annotations
@@ -240,11 +240,17 @@ class HashCache:
         if settled != remembered.files:
             self.write(top, settled)
         elif settled:
-            with contextlib.suppress(OSError):
-                os.utime(self._place(top))  # mark it as recently used
+            self.touch(top)
 
-    def write(self, top: str, files: dict[str, Any]) -> None:
-        """Replace the map that is kept for ``top``. Disk errors are not raised."""
+    def touch(self, top: str) -> bool:
+        """Mark the map of ``top`` as recently used, and return whether there is one."""
+        with contextlib.suppress(OSError):
+            os.utime(self._place(top))
+            return True
+        return False
+
+    def write(self, top: str, files: dict[str, Any]) -> bool:
+        """Replace the map that is kept for ``top``, and return whether the disk has taken it."""
         try:
             self.folder.mkdir(mode=0o700, parents=True, exist_ok=True)
             with _own_folder(self.folder) as folder:
@@ -252,6 +258,8 @@ class HashCache:
             self._prune()
         except OSError as error:
             _log.info("hashes of %s are not remembered: %s", top, error)
+            return False
+        return True
 
     def _place(self, top: str) -> Path:
         return self.folder / (hashlib.sha256(os.fsencode(top)).hexdigest()[:32] + SUFFIX)

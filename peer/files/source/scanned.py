@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
 from msgspec import Struct
 
-from peer.content.manifest import Manifest
+from peer.content.editing import Splice, edited, spliced
+from peer.content.manifest import FileEntry, Manifest, Symlink, path_of
 from peer.files.source.hash_cache import stamps_of
 from tracker_raft.errors import LocalError
 
@@ -73,3 +74,23 @@ class Scanned(Struct, frozen=True):
     sources: tuple[SourceFile, ...]
     encoded: bytes | None = None
     """The encoded manifest, if available."""
+
+    def edited(
+        self,
+        files: Mapping[str, FileEntry | None],
+        sources: Callable[[FileEntry], SourceFile],
+        directories: Mapping[str, str | None],
+        links: Mapping[str, Symlink | None],
+    ) -> Scanned:
+        """Return the next version. Each mapping has the paths that may have changed, with None
+        where there is no such entry now. Raises :class:`BadRequest` and :class:`TooLarge`."""
+        old = self.manifest
+        manifest = edited(
+            old,
+            filter(None, files.values()),
+            files,
+            spliced(old.directories, directories, str),
+            spliced(old.links, links, path_of),
+        )
+        all_sources = Splice(old.files, files, path_of).of(self.sources, sources)
+        return Scanned(manifest, tuple(all_sources), manifest.encode())

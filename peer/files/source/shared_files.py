@@ -88,7 +88,8 @@ class SharedFiles:
         self.scanned = scanned
         self.manifest = scanned.manifest
         self.encoded = scanned.encoded or scanned.manifest.encode()
-        self.id = content_id(self.encoded)
+        is_own = self.encoded == self.manifest.encode()  # else it is the draft of an origin
+        self.id = self.manifest.id if is_own else content_id(self.encoded)
         self._sources = scanned.sources
         self._open_files = open_files
         self.on_damage: Callable[[int], object] | None = None

@@ -10,7 +10,6 @@ from collections import Counter
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple
 
-from peer.content.editing import edited
 from peer.content.manifest import FileEntry, Kind, Manifest, Symlink, parents_of
 from peer.files.source.changing_files import Hashed
 from peer.files.source.listing import ListedFile, SourceFile
@@ -76,22 +75,19 @@ class Published:
         def entry(path: str) -> Entry | None:
             return batch[path].entry if path in batch else self.entries.get(path)
 
-        old, gained = self.scanned.manifest, self._gained(batch)
-        files = [
-            FileEntry(path, put.entry.source.size, put.entry.executable, put.hashes)
-            for path, put in batch.items()
-            if isinstance(put.entry, ListedFile)
-        ]
-        directories = [
-            path
-            for path in {*old.directories, *batch, *parents_of(batch)}
-            if entry(path) is EMPTY and not self._below[path] + gained[path]
-        ]
-        named = {*(link.path for link in old.links), *batch}
-        links = [one for path in named if isinstance(one := entry(path), Symlink)]
-        manifest = edited(old, files, batch, sorted(directories), sorted(links, key=_path_of))
-        listed: list[ListedFile] = [entry(one.path) for one in manifest.files]  # type: ignore[misc]
-        return Scanned(manifest, tuple(one.source for one in listed), manifest.encode())
+        gained = self._gained(batch)
+        files: dict[str, FileEntry | None] = dict.fromkeys(batch)
+        sources: dict[str, SourceFile] = {}
+        for path, put in batch.items():
+            if isinstance(file := put.entry, ListedFile):
+                files[path] = FileEntry(path, file.source.size, file.executable, put.hashes)
+                sources[path] = file.source
+        directories = {
+            path: path if entry(path) is EMPTY and not self._below[path] + gained[path] else None
+            for path in {*batch, *parents_of(batch)}
+        }
+        links = {x: one if isinstance(one := entry(x), Symlink) else None for x in batch}
+        return self.scanned.edited(files, lambda one: sources[one.path], directories, links)
 
     def advance(self, batch: Batch, scanned: Scanned) -> None:
         """Go on from ``scanned``, which is the result of :meth:`after` for ``batch``."""
@@ -113,7 +109,3 @@ class Published:
                 for directory in above(path):
                     gained[directory] += change
         return gained
-
-
-def _path_of(link: Symlink) -> str:
-    return link.path

@@ -4,43 +4,49 @@ from __future__ import annotations
 
 import os
 import stat
+from array import array
 from bisect import bisect_right
 from collections.abc import Callable, Container, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, suppress
 from functools import partial
-from itertools import accumulate, pairwise
+from itertools import accumulate
 from pathlib import Path
 
+from peer.content.manifest import Manifest
 from peer.files.source.scanned import Scanned, SourceFile
 from peer.files.source.shared_files import Content
 from tracker_raft.errors import P2PError
 from tracker_raft.support.system import syscalls
 
 OpenFile = Callable[[int], AbstractContextManager[int]]
+SourceOf = Callable[[int], SourceFile | None]
 
 
 class Base:
     """The files of an old version, read as one sequence of bytes.
 
-    ``files`` lists their paths and sizes. No file stays open, so a deleted one holds no disk space.
-    Any thread may use it.
+    ``starts`` has the offset of each file, and then the size of all. ``number_of`` finds a file by
+    its path. No file stays open, so a deleted one holds no disk space. Any thread may use it.
     """
 
-    def __init__(self, files: Sequence[tuple[str, int]], open_file: OpenFile) -> None:
-        self.files = files
-        self._open = open_file
-        self._starts = list(accumulate((size for _, size in files), initial=0))
-        self.size = self._starts[-1]
+    def __init__(
+        self, starts: Sequence[int], number_of: Callable[[str], int | None], open_file: OpenFile
+    ) -> None:
+        self._starts, self._number_of, self._open = starts, number_of, open_file
+        self.size = starts[-1]
 
     @classmethod
     def served(cls, content: Content) -> Base:
-        files = [(entry.path, entry.size) for entry in content.manifest.files]
-        return cls(files, partial(_open_served, content))
+        manifest = content.manifest
+        return cls(manifest.pieces.starts, manifest.number_of, partial(_open_served, content))
 
     @classmethod
     def scanned(cls, found: Scanned) -> Base:
-        paths = (entry.path for entry in found.manifest.files)
-        return cls.of(list(zip(paths, found.sources, strict=True)))
+        return cls.of_version(found.manifest, found.sources.__getitem__)
+
+    @classmethod
+    def of_version(cls, manifest: Manifest, source_of: SourceOf) -> Base:
+        return cls(manifest.pieces.starts, manifest.number_of, partial(_open_source, source_of))
 
     @classmethod
     def at(cls, top: Path, without: Container[str] = ()) -> Base:
@@ -54,11 +60,17 @@ class Base:
         """Make a base of files, given with their paths in the content and in the order of its
         manifest."""
         sources = [source for _, source in found]
-        return cls([(path, source.size) for path, source in found], partial(_open_source, sources))
+        numbers = {path: number for number, (path, _) in enumerate(found)}
+        starts = array("Q", accumulate((source.size for source in sources), initial=0))
+        return cls(starts, numbers.get, partial(_open_source, sources.__getitem__))
 
-    def extents(self) -> dict[str, tuple[int, int]]:
-        """Return the offsets in the base at which each file starts and ends, by path."""
-        return dict(zip((path for path, _ in self.files), pairwise(self._starts), strict=True))
+    def has_offsets_of(self, other: Base) -> bool:
+        return self._starts == other._starts
+
+    def extent(self, path: str) -> tuple[int, int] | None:
+        """Return the offsets in the base at which a file starts and ends."""
+        number = self._number_of(path)
+        return None if number is None else (self._starts[number], self._starts[number + 1])
 
     def read(self, offset: int, length: int) -> bytes:
         """Read ``length`` bytes of the base from ``offset``. The result stops short at the end of
@@ -97,8 +109,9 @@ def _open_served(content: Content, file: int) -> AbstractContextManager[int]:
 
 
 @contextmanager
-def _open_source(sources: Sequence[SourceFile], file: int) -> Iterator[int]:
-    source = sources[file]
+def _open_source(source_of: SourceOf, file: int) -> Iterator[int]:
+    if (source := source_of(file)) is None:
+        raise FileNotFoundError("this file of the old version is not here")
     fd = os.open(source.path, source.flags)
     try:
         source.check(os.fstat(fd))

@@ -87,6 +87,7 @@ class DeltaReceiver:
     ) -> None:
         self._store, self._previous, self._may_read = store, previous, may_read
         self._sender, self._cancel = sender, cancel
+        self._old_version = store.old_version if previous is None else None
         self._pieces, self.piece_bytes = store.manifest.pieces, store.manifest.piece_bytes
         self._missing = store.wanted.minus(store.verified)
         self._missing_bytes = sum(self._pieces.bytes_of(a, b - a) for a, b in self._missing)
@@ -200,11 +201,10 @@ class DeltaReceiver:
     def _base(self) -> Base:
         if self._previous is not None:
             return Base.scanned(self._previous)
+        version, inventory = self._old_version, self._store.inventory
+        if version is not None and inventory is not None:
+            return Base.of_version(version, lambda file: inventory.source_of(version.files[file]))
         return Base.at(self._store.destination, self._store.users_paths)
-
-    @cached_property
-    def _extents(self) -> dict[str, tuple[int, int]]:
-        return self._base.extents()
 
     @cached_property
     def _index(self) -> AnchorIndex:
@@ -225,10 +225,11 @@ class DeltaReceiver:
     def plan(self, span: Span, chunks: Sequence[Chunk]) -> PiecePlan:
         """Find the chunks of a piece in the base."""
         with self._reading:
-            index, extents = self._index, self._extents
+            index = self._index
         position = self.position(span)
         path, shift = self._store.manifest.files[span.file].path, self._last_shift
-        guesses = [extents[path][0] + span.offset if path in extents else position]
+        extent = self._base.extent(path)
+        guesses = [position if extent is None else extent[0] + span.offset]
         if (in_place := self.in_place(span)) is not None:
             guesses.append(in_place.lacking[0].source)
         guesses += () if shift is None else (position + shift,)
@@ -261,7 +262,7 @@ class DeltaReceiver:
         the base has no such file.
         """
         entry = self._store.manifest.files[span.file]
-        if (extent := self._extents.get(entry.path)) is None:
+        if (extent := self._base.extent(entry.path)) is None:
             return None
         return PiecePlan.whole(span.length, max(extent[1] - entry.size + span.offset, 0))
 
@@ -289,6 +290,8 @@ class DeltaReceiver:
     def _hashed(self) -> tuple[bytes, Base] | None:
         """Hash the base, and return its content id and the hashed files. Return None if that
         fails."""
+        if self._old_version is not None:
+            return self._old_version.id, self._base
         found = self._previous
         if found is None:
             self.works = True
@@ -301,7 +304,7 @@ class DeltaReceiver:
         if found is None:
             return None
         base = Base.scanned(found)
-        if base.files != self._base.files:
+        if not base.has_offsets_of(self._base):
             return None
         return content_id(found.encoded or found.manifest.encode()), base
 

@@ -18,7 +18,7 @@ from contextlib import contextmanager, suppress
 from typing import NamedTuple
 
 from peer.content.difference import applied
-from peer.content.manifest import Manifest
+from peer.content.manifest import Manifest, secret_of
 from peer.content.ranges import Ranges
 from peer.files.partials.piece_files import PieceFiles
 from peer.tasks import Cancel as CancelToken
@@ -283,10 +283,7 @@ class BorrowedConnection:
         content, tls = self._task.content, self._task.tls
         self._bases = bases
         key = "" if tls is None else tls.tickets.holder.key
-        named = tuple(
-            (one.id, messages.proof(messages.secret_of(one.encode()), content, key))
-            for one in self._bases
-        )
+        named = tuple((one.id, messages.proof(secret_of(one), content, key)) for one in self._bases)
         return self._encode(GetManifest(content, named))
 
     def _rebuilt(self, base: Manifest, difference: bytearray) -> Rebuilt | None:

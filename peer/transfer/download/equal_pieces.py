@@ -21,7 +21,7 @@ class Copies:
 
     def __init__(self, download: Download, store: PieceFiles, scope: Scope) -> None:
         self._download, self._store, self._scope = download, store, scope
-        self._equal = EqualPieces(store.manifest, store.selected.files, store.verified)
+        self._equal = EqualPieces(store.manifest, store.arriving.files, store.verified)
         self._due = deque[tuple[int, list[int]]]()
         self.bytes = 0
         """The number of bytes copied so far."""

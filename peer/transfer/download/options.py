@@ -9,6 +9,7 @@ from msgspec import Struct
 from peer.content.manifest import Manifest
 from peer.files.deliveries.inventory import Inventory
 from peer.files.deliveries.ownership import Ownership
+from peer.files.deliveries.watched_copy import WatchedCopy
 from peer.files.destination import (
     FreeBytes,
 )
@@ -71,6 +72,8 @@ class DownloadOptions(Struct, frozen=True):
     """Brings the partial of the version that was given up for this one, and takes this one's."""
     inventory: Inventory | None = None
     """What is known about the files at the destination. It learns the new ones."""
+    watched: WatchedCopy | None = None
+    """What is known of their changes. A subscriber keeps it from one fetch to the next."""
     live: LiveFetch | None = None
     """It is given for a live version, and learns which files are left out."""
 

@@ -118,13 +118,6 @@ class GetManifest(Operation, frozen=True):
             check_content("base", base[0])
 
 
-def secret_of(encoded: bytes) -> bytes:
-    """Return a hash that only somebody with the encoded manifest knows, unlike its id."""
-    hashed = hashlib.sha256(b"p2p-cluster base 1\0")
-    hashed.update(encoded)
-    return hashed.digest()
-
-
 def proof(secret: bytes, content: bytes, key: str) -> bytes:
     """Return what shows that the holder of ``key`` has the manifest with this ``secret``, in a
     request for ``content``. ``key`` is empty for a peer without identity.

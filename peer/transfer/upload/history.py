@@ -22,10 +22,10 @@ from typing import Final, NamedTuple
 from peer.content.comparing import difference
 from peer.content.difference import Changes, read_changes
 from peer.content.editing import spliced
-from peer.content.manifest import LIMITS, Manifest, Symlink, decode
+from peer.content.manifest import LIMITS, Manifest, Symlink, decode, path_of, secret_of
 from peer.content.pieces import HASH_BYTES
 from peer.files.source.shared_files import Content
-from peer.transfer.protocol.messages import proof, secret_of
+from peer.transfer.protocol.messages import proof
 from tracker_raft.config import MIB
 from tracker_raft.support.bounded import put_newest
 
@@ -161,7 +161,7 @@ def _step_back(content: Content, old: Manifest) -> _Step | None:
     if old.id == content.id or new.id != content.id or old.kind != new.kind:
         return None
     back, encoded = difference(new, old), old.encode()
-    return _Step(content.id, back, secret_of(encoded)) if len(back) < len(encoded) else None
+    return _Step(content.id, back, secret_of(old)) if len(back) < len(encoded) else None
 
 
 def _if_useful(old: _Rebuilt | Manifest | None, new: Manifest) -> bytes:
@@ -186,11 +186,11 @@ class _Rebuilt:
         changes = step.by_path()
         copied = sum(len(entry.hashes) for entry in step.files) // HASH_BYTES
         if len(changes) > IN_PLACE_MAX:
-            self.files = list(spliced(self.files, changes))
+            self.files = list(spliced(self.files, changes, path_of))
             copied += len(self.files)
         else:
             for path, entry in changes.items():
-                at = bisect_left(self.files, path, key=lambda one: one.path)
+                at = bisect_left(self.files, path, key=path_of)
                 end = at + (at < len(self.files) and self.files[at].path == path)
                 self.files[at:end] = [] if entry is None else [entry]
         for old, new in (self.directories, step.directories), (self.links, step.links):

@@ -14,7 +14,7 @@ import pytest
 from edited_trees import LARGE, described
 from faulty_steps import FaultySteps, Killed
 from further_cases import extended
-from live_folders import lab_in
+from live_folders import count_as_large, lab_in
 
 from peer.files.deliveries import merging
 from peer.files.partials.leftovers import remove_leftovers
@@ -32,6 +32,8 @@ class Week:
         """Each text that the owner has published at a path."""
         self.saved = set()
         """The texts that the colleague has saved, and has not destroyed."""
+        self.typed = set()
+        """All that the colleague has saved. A write to a file that is being renamed shows twice."""
         self.edits = {}
         """The edits that must be at their paths, because the owner has not changed those."""
         self.settled = set()
@@ -80,6 +82,7 @@ class Week:
         (draft := place if kind == 2 else self.lab.top / "draft").write_text(text)
         draft.replace(place)
         self.saved.add(text)
+        self.typed.add(text)
         if path in self.settled:
             self.edits[path] = text
 
@@ -94,6 +97,8 @@ class Week:
         if self.steps.end() or fetched is None:
             self.lab.bob.close()
             self.lab.bob = self.lab.peer()
+            if self.lab.watched is not None:
+                self.lab.watch()
         elif +self.met == before:
             self.settled = self.entries.keys() - {*fetched.missing}
             self.met["missing"] += bool(fetched.missing)
@@ -107,7 +112,7 @@ class Week:
         files = self.files()
         assert self.saved <= {*files.values()}, "a saved file is lost"
         assert self.edits.items() <= files.items(), "an edit has moved without a reason"
-        whole = self.saved.union(*self.states.values(), ["anchor"])
+        whole = self.typed.union(*self.states.values(), ["anchor"])
         assert {*files.values()} <= whole, "a file is a mixture"
 
     def check_rest(self):
@@ -149,3 +154,14 @@ def test_no_saved_file_is_lost_and_the_copies_become_equal(tmp_path, monkeypatch
     with lab_in(tmp_path) as lab:
         (week := Week(lab, seed, monkeypatch)).live()
     assert len(+week.met) >= 3, "the sequence has met several kinds of fault"
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("seed", [0, 1, *extended(*range(2, 20))])
+def test_that_holds_where_only_a_region_is_compared(tmp_path, monkeypatch, seed):
+    monkeypatch.setenv("P2P_HASH_CACHE", str(tmp_path / "cache"))
+    monkeypatch.setattr("peer.files.partials.leftovers.PROBE_S", -1)  # a kill may leave a probe
+    count_as_large(monkeypatch)
+    with lab_in(tmp_path) as lab:
+        lab.watch()
+        Week(lab, seed, monkeypatch).live()

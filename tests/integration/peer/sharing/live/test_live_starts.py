@@ -10,7 +10,8 @@ from live_shares import append
 
 import peer
 from peer.cli.share import share
-from peer.sharing import manifests, records
+from peer.files import manifests
+from peer.sharing import records
 from peer.sharing.live import beginning
 from tracker_raft import BadRequest, Conflict, LocalError
 
@@ -158,7 +159,7 @@ def test_an_edit_writes_little_into_the_record(live, docs, monkeypatch):
         (docs / str(number)).write_text("y")
         live.run(10)
         (record,) = docs.with_name("state").glob("watched/*")
-        assert manifests.stored_manifest(record, live.manifest.id) == live.manifest
+        assert manifests.Manifests(record).read(live.manifest.id) == live.manifest
         assert len([*record.glob("*.manifest*")]) <= 2
     assert sizes[0] < 100 and sum(sizes) < 4 * len(live.manifest.encode())
 

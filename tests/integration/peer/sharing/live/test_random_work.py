@@ -17,10 +17,11 @@ from reports import all_reported
 
 from peer.assembly.fetching_peer import parts_of
 from peer.content.manifest import parents_of
+from peer.files import manifests
 from peer.files.source import scan
 from peer.files.source.listing import walk
 from peer.files.source.selection import Selection
-from peer.sharing import manifests, records, settling, version_publisher
+from peer.sharing import records, settling, version_publisher
 from peer.sharing.live import beginning
 from tracker_raft import Conflict, OutcomeUnknown
 

@@ -13,8 +13,8 @@ from manifest_edits import PIECE, entry, folder, renamed, some_edit
 
 from peer.content.difference import applied
 from peer.content.editing import edited
-from peer.content.manifest import Kind, Manifest, decode
-from peer.transfer.protocol.messages import proof, secret_of
+from peer.content.manifest import Kind, Manifest, decode, secret_of
+from peer.transfer.protocol.messages import proof
 from peer.transfer.upload import history as module
 from peer.transfer.upload.history import ManifestHistory
 

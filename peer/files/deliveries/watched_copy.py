@@ -1,0 +1,158 @@
+"""Lets the updates of a large folder compare only what may have changed since it was listed.
+
+Rules
+-----
+* The *doubts* are the paths at which the destination may differ from its recorded version: changed
+  and missing entries, the user's own ones, and files with a second name.
+* A directory is watched before it is read. So whatever changes afterwards is reported, and becomes
+  a doubt until a look has shown it to be right.
+* The system misses writes through a hard link elsewhere, and through a memory mapping until that
+  ends. So each look also checks some files in turn.
+* Where it may miss more, or where two spellings are one name, each update compares everything.
+* This only plans. The delivery still hashes each file before it destroys it.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from peer.content.comparing import changed_paths
+from peer.content.manifest import Kind, Manifest, path_of
+from peer.content.paths import has_directory, topmost
+from peer.files.deliveries.recorded_stamps import RecordedStamps
+from peer.files.deliveries.region import WHOLE, Region
+from peer.files.deliveries.survey import Survey
+from peer.files.destination import part_path
+from peer.files.volume import is_one_name
+from peer.tasks.directory_watch import DirectoryWatch
+
+FILES_MIN: Final = 1000
+"""Comparing fewer files takes too little time to be worth the user's watches."""
+IN_TURN: Final = 64
+"""The number of files that each look checks without a report."""
+_SPELLINGS: Final = (
+    ("a", "A"),
+    ("\N{LATIN SMALL LETTER E WITH ACUTE}", "e\N{COMBINING ACUTE ACCENT}"),
+)
+
+
+class WatchedCopy:
+    """What is known about one destination, during an update or for as long as a subscriber runs.
+    One thread at a time may use it. The methods raise nothing."""
+
+    def __init__(self) -> None:
+        self._top: Path | None = None
+        self._record: RecordedStamps | None = None
+        self._watch = DirectoryWatch(lambda: None)
+        self._version: Manifest | None = None
+        """The version from which only the doubts differ. None means that nothing is known."""
+        self._doubts: set[str] = set()
+        self._identity: tuple[int, int] | None = None
+        self._tells_names_apart = False
+        self._turn = 0
+
+    def record_of(self, top: Path, manifests: Mapping[bytes, Manifest]) -> RecordedStamps:
+        """Return the stamps of the files at ``top``, from memory if they are still those of one of
+        its recorded ``manifests``."""
+        record = self._record
+        version = None if record is None else record.version
+        if record is None or top != self._top or version is None or version.id not in manifests:
+            self.release([""])
+            self._top, record = top, RecordedStamps(top, manifests)
+            self._record = record
+        return record
+
+    def doubts(self) -> set[str] | None:
+        """Return where the destination may differ from the recorded version now. None means
+        anywhere. It holds only where the recorded stamps prove the bytes."""
+        top, record = self._top, self._record
+        version = record.version if record is not None and record.is_reliable else None
+        if top is None or record is None or version is None or not _is_worth_watching(version):
+            self.release([""])
+            self._record = None
+            return None
+        if (identity := _identity_of(top)) != self._identity:
+            self.release([""])
+            if identity is None or self._identity is None or identity[0] != self._identity[0]:
+                self._tells_names_apart = _tells_names_apart(top)
+            self._identity = identity
+        if self._version is None:
+            self._watch.begin()
+        if not (self._tells_names_apart and self._watch.sees_all):
+            self.release([""])
+            return None
+        self._look(top, record, version, self._region(version))
+        return {*self._doubts} if self._watch.sees_all else None
+
+    def _region(self, version: Manifest) -> Region:
+        self._watch.catch_up()
+        if (reported := self._watch.take()) is None or self._version is None:
+            return WHOLE
+        first = self._turn if self._turn < len(version.files) else 0
+        self._turn = first + IN_TURN
+        in_turn = map(path_of, version.files[first : self._turn])
+        changed = changed_paths(self._version, version)
+        return Region(self._doubts.union(reported, changed, in_turn))
+
+    def _look(self, top: Path, record: RecordedStamps, version: Manifest, region: Region) -> None:
+        def enters(directory: str) -> bool:
+            if is_listed := has_directory(version, directory):
+                self._watch.add(directory, f"{top}/{directory}")
+            return is_listed
+
+        before = self._watched_in(region)
+        self._watch.add("", str(top))
+        found = Survey(top, os.geteuid(), enters, region)
+        self._watch.drop(before - found.entered)
+        numbers, directories, links = region.entries_of(version)
+        files = [version.files[number].path for number in numbers]
+        known, stamps = record.files, found.files
+        right = {x for x in files if x in known and known[x][0] == stamps.get(x)} - found.shared
+        right |= found.entered
+        for link in links:
+            with suppress(OSError):
+                if link.path in found.others and os.readlink(top / link.path) == link.target:  # noqa: PTH115
+                    right.add(link.path)
+        paths = {"", *files, *directories, *map(path_of, links), *stamps, *found.others}
+        self._version, self._doubts = version, topmost(paths - right)
+
+    def _watched_in(self, region: Region) -> set[str]:
+        if region.is_whole or self._version is None:
+            return self._watch.keys()
+        return set(region.entries_of(self._version).directories)
+
+    def release(self, paths: Iterable[str]) -> None:
+        """Stop watching at and below ``paths`` until the next look. The removal of many old files
+        would overflow the queue of reports, which the shares of this process use too."""
+        region = WHOLE if self._version is None else Region(paths)
+        self._watch.drop(filter(region.covers, self._watched_in(region)))
+        if region.is_whole:
+            self._version, self._doubts = None, set()
+        else:
+            self._doubts |= region.tops
+
+    def close(self) -> None:
+        self._watch.close()
+        self._top = self._record = self._version = None
+
+
+def _is_worth_watching(version: Manifest) -> bool:
+    return version.kind is Kind.TREE and len(version.files) >= FILES_MIN
+
+
+def _identity_of(top: Path) -> tuple[int, int] | None:
+    with suppress(OSError):
+        status = top.lstat()
+        return status.st_dev, status.st_ino
+    return None
+
+
+def _tells_names_apart(top: Path) -> bool:
+    with suppress(OSError, UnicodeError):
+        near = part_path(top, b"").parent
+        return not any(is_one_name(near, *spellings) for spellings in _SPELLINGS)
+    return False
