@@ -33,7 +33,7 @@ from tracker_raft.config import MachineLimits
 from tracker_raft.errors import Compacted
 from tracker_raft.machine.names import record as naming
 from tracker_raft.machine.names.checks import check_change
-from tracker_raft.machine.names.record import UNSIGNED, Version
+from tracker_raft.machine.names.record import UNSIGNED, Version, numbers_of, without
 from tracker_raft.machine.names.version_info import about_of, shown
 from tracker_raft.machine.part import StatePart
 from tracker_raft.machine.snapshot import row_checks
@@ -127,11 +127,9 @@ class ChangeHistory(StatePart):
         if newest > (before[-1].version if before else 0):
             kind, version = (REPLACED if before else PUBLISHED), after[-1]
             if len(after) <= len(before):
-                left = {one.version: None for one in after}
-                dropped = [one.version for one in before if one.version not in left]
+                dropped = [one.version for one in without(before, numbers_of(after))]
         elif after:
-            left = {one.version: None for one in after}
-            if not (gone := [one for one in before if one.version not in left]):
+            if not (gone := without(before, numbers_of(after))):
                 if any(self.dependents):  # an older version was added, which no watch reports
                     self.named((name,))
                 return

@@ -20,9 +20,10 @@ Rules
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Mapping, Sequence
+from collections.abc import Container, Iterable, Mapping, Sequence
 from functools import lru_cache
-from operator import itemgetter
+from itertools import compress, filterfalse
+from operator import attrgetter, itemgetter, not_
 from typing import Any, Final, NamedTuple
 
 import msgpack
@@ -116,10 +117,40 @@ class Version(NamedTuple):
         """Return the wire form of :meth:`record`, without making that."""
         return _to_wire(name, *self, tags)
 
+    def to_row(self) -> tuple[Any, ...]:
+        """Return the tuple that msgpack stores."""
+        return self[:] if self.about else row_of(self[:UNSIGNED], *self[UNSIGNED:])
+
+
+# A name may have a thousand versions, so these take no step in Python for each.
+
+
+def numbers_of(versions: Iterable[Version]) -> set[int]:
+    return set(map(itemgetter(0), versions))
+
+
+def without(versions: Sequence[Version], numbers: Container[int]) -> list[Version]:
+    """Return the ``versions`` whose numbers are not among ``numbers``."""
+    return [*compress(versions, map(not_, map(numbers.__contains__, map(itemgetter(0), versions))))]
+
+
+def with_pair[T](
+    pairs: tuple[tuple[str, T], ...], tag: str, value: T | None
+) -> tuple[tuple[str, T], ...]:
+    """Return the sorted ``pairs`` with ``value`` for ``tag``. An empty value removes the tag."""
+    at = bisect_left(pairs, tag, key=itemgetter(0))
+    end = at + (at < len(pairs) and pairs[at][0] == tag)
+    return pairs[:at] + (((tag, value),) if value else ()) + pairs[end:]
+
+
+def _value_of[T](pairs: Sequence[tuple[str, T]], tag: str, default: T) -> T:
+    at = bisect_left(pairs, tag, key=itemgetter(0))
+    return pairs[at][1] if at < len(pairs) and pairs[at][0] == tag else default
+
 
 def have_lineage(versions: Sequence[Version]) -> bool:
     """Whether any of these versions has a parent or a descent."""
-    return any(len(one.about) > described.PLAIN_FIELDS for one in versions)
+    return max(map(len, map(attrgetter("about"), versions)), default=0) > described.PLAIN_FIELDS
 
 
 def row_of(
@@ -150,7 +181,7 @@ class VersionHistory(NamedTuple):
 
     def pointer(self, tag: str = "") -> bytes:
         """Return the signed statement of where ``tag`` points, or empty bytes if there is none."""
-        return dict(self.pointers).get(tag, b"") if self.pointers else b""
+        return _value_of(self.pointers, tag, b"") if self.pointers else b""
 
     @property
     def signed_ms(self) -> int:
@@ -165,10 +196,12 @@ class VersionHistory(NamedTuple):
         of missing tags, are removed."""
         if not self.pointers and not any(changed.values()):
             return self
-        left = {**dict(self.pointers), **changed}
-        tags = {"": 0, **dict(self.tags)}
-        pointers = sorted((tag, data) for tag, data in left.items() if data and tag in tags)
-        return self._replace(pointers=tuple(pointers))
+        pointers, tags = self.pointers, {"", *map(itemgetter(0), self.tags)}
+        for tag, data in changed.items():
+            pointers = with_pair(pointers, tag, data)
+        for tag in [*filterfalse(tags.__contains__, map(itemgetter(0), pointers))]:
+            pointers = with_pair(pointers, tag, None)
+        return self._replace(pointers=pointers)
 
     def has(self, version: int) -> bool:
         return self.find(version) is not None
@@ -179,7 +212,7 @@ class VersionHistory(NamedTuple):
 
     def tagged(self, tag: str) -> int:
         """Return the version that ``tag`` refers to, or 0 if there is no such tag."""
-        return dict(self.tags).get(tag, 0)
+        return _value_of(self.tags, tag, 0)
 
     def record(self, name: str, wanted: int | str | None) -> FileRecord:
         """Return the version with the number or tag ``wanted``, or the newest for None. Raises
@@ -266,7 +299,7 @@ def _to_wire(
 def to_pack(history: VersionHistory) -> tuple[object, ...]:
     """Return a name's versions and tags as the tuple that msgpack stores."""
     highest, kept, tags, pointers, keep, _ = history
-    rows = [one[:] if one.about else row_of(one[:UNSIGNED], *one[UNSIGNED:]) for one in kept]
+    rows = [one.to_row() for one in kept]
     if keep:
         return highest, rows, tags, pointers, keep
     if pointers:
@@ -278,17 +311,18 @@ def not_found(name: str, wanted: int | str | None, history: VersionHistory) -> N
     if wanted is None or not history.kept:
         return NotFound(f"no file is named {name!r}")
     if isinstance(wanted, str):
-        words = _last_few([tag for tag, _ in history.tags]) or "none"
-        is_number = any(wanted == str(one.version) for one in history.kept)
+        words = _last_few(history.tags) or "none"
+        is_number = wanted.isdecimal() and wanted == str(int(wanted)) and history.has(int(wanted))
         hint = f". Version {wanted} is {name}@v{wanted}" if is_number else ""
         return NotFound(f"{name!r} has no tag {wanted!r}; its tags: {words}{hint}")
-    numbers = _last_few([str(record.version) for record in history.kept])
+    numbers = _last_few(history.kept)
     return NotFound(f"{name!r} has no version {wanted}; its versions: {numbers}")
 
 
-def _last_few(words: Sequence[str]) -> str:
-    others = f" and {len(words) - LISTED_MAX} more" if len(words) > LISTED_MAX else ""
-    return ", ".join(words[-LISTED_MAX:]) + others
+def _last_few(rows: Sequence[tuple[Any, ...]]) -> str:
+    """List the first field of the last ``rows``."""
+    others = f" and {len(rows) - LISTED_MAX} more" if len(rows) > LISTED_MAX else ""
+    return ", ".join(str(row[0]) for row in rows[-LISTED_MAX:]) + others
 
 
 def require_expected(wanted: Tag | Untag, found: int) -> None:

@@ -27,7 +27,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
-from itertools import islice, repeat
+from itertools import compress, islice, repeat
 from operator import itemgetter
 from typing import Any
 
@@ -53,13 +53,17 @@ from tracker_raft.machine.names.record import (
     bound,
     have_lineage,
     not_found,
+    numbers_of,
     row_of,
+    with_pair,
+    without,
 )
 from tracker_raft.machine.names.release_rules import ReleaseRules, StagedVersions
 from tracker_raft.machine.names.removed import RemovedNames
 from tracker_raft.machine.names.retention_policy import RetentionPolicy
 from tracker_raft.machine.names.search import NameSearch
 from tracker_raft.machine.names.version_info import About, about_of, add_to_wire
+from tracker_raft.machine.names.written_records import WrittenRecords
 from tracker_raft.machine.part import StatePart
 from tracker_raft.machine.settings import ReplicatedSettings
 from tracker_raft.machine.snapshot.digest import Digest
@@ -114,6 +118,7 @@ class Registry(StatePart):
         self._staged, self._pushed_names = staged, staged.names
         self._rules, self._rule_rows = rules, rules.rows
         self._files: WideDict[str, bytes] = WideDict()
+        self._written = WrittenRecords()
         self._count = 0
         self._names = NameIndex()
         self._contents = ContentIndex()
@@ -488,7 +493,7 @@ class Registry(StatePart):
             )
         after_ms = time_of(history.pointer(tag))
         naming.require_signed(f"{name}@{tag}", wanted.pointer, version.version, after_ms)
-        tags = tuple(sorted({**dict(history.tags), tag: version.version}.items()))
+        tags = with_pair(history.tags, tag, version.version)
         kept = history.kept
         if wanted.pointers or self._has_rules(kept):
             kept = self._rules.tag_moved(history, wanted, version.version, by_push)
@@ -504,7 +509,7 @@ class Registry(StatePart):
         history = self.history(name)
         version = history.require(name, tag)
         naming.require_expected(wanted, version.version)
-        tags = tuple(pair for pair in history.tags if pair[0] != tag)
+        tags = with_pair(history.tags, tag, None)
         self.store(name, history._replace(tags=tags).with_pointers({}))
         self._note_move(f"{name}@{tag}", version)
         self._changes.tagged(UNTAGGED, history.kept[-1].version, name, version, tag)
@@ -520,9 +525,8 @@ class Registry(StatePart):
     def store(self, name: str, history: VersionHistory) -> None:
         """Store the history of ``name``, which must be bound. This records no change for watches,
         and updates no index."""
-        self._digest.remove("file", name, self._files[name])
-        packed = self._files[name] = self._pack(naming.to_pack(history))
-        self._digest.add("file", name, packed)
+        before, self._files[name] = self._files[name], self._written.pack(name, history)
+        self._digest.replace("file", name, before, self._files[name])
 
     def _replace(
         self,
@@ -539,9 +543,12 @@ class Registry(StatePart):
         says that retention is the cause."""
         before = history.kept
         kept = self._rules.replaced(name, before, after) if self._has_rules(after) else after
+        numbers = numbers_of(after)
+        gone, new = without(before, numbers), without(after, numbers_of(before))
         if after:
-            numbers = {record.version: None for record in after}
-            tags = tuple(pair for pair in history.tags if pair[1] in numbers)
+            tags = history.tags
+            if gone:
+                tags = tuple(compress(tags, map(numbers.__contains__, map(itemgetter(1), tags))))
             left = VersionHistory(highest, kept, tags, history.pointers, history.keep)
             if pointer or history.pointers:
                 if after[-1].version == before[-1].version:
@@ -559,29 +566,23 @@ class Registry(StatePart):
             self._note_move(name, before[-1])
         self._changes.note(name, before, after)
         self.versions += len(after) - len(before)
-        self._recount(before, after)
-        # Several versions of a name may have the same content; the index has the pair once. These
-        # are dicts, because the order of a set is not deterministic.
-        contents_before = {record.content: None for record in before}
-        contents_after = {record.content: None for record in after}
-        for content in contents_before:
-            if content not in contents_after and self._contents.remove(content, name):
+        self._recount(-1, before, gone)
+        self._recount(1, after, new)
+        for content in _contents_only_of(gone, after):
+            if self._contents.remove(content, name):
                 self._unseeded.forget(content)
                 self.retention.note_unnamed(content, name, is_dropped=drops)
-        for content in contents_after:
-            if content not in contents_before:
-                self._contents.add(content, name)
+        for content in _contents_only_of(new, before):
+            self._contents.add(content, name)
 
-    def _recount(self, before: Sequence[Version], after: Sequence[Version]) -> None:
-        """Update the publishers' accounts when a name's versions change from ``before`` to
-        ``after``."""
-        shared = {one.version for one in before} & {one.version for one in after}
-        for sign, versions in ((-1, before), (1, after)):
-            for one in versions:
-                is_newest, is_shared = one is versions[-1], one.version in shared
-                if one.account and (is_newest or not is_shared):
-                    size = 0 if is_shared else one.size
-                    self.accounts.charge(one.account, sign * is_newest, sign * size)
+    def _recount(self, sign: int, versions: Sequence[Version], changed: Sequence[Version]) -> None:
+        """Charge the publishers for the ``changed`` ones among a name's ``versions``, and for its
+        newest one. A ``sign`` of -1 takes that back."""
+        for one in changed:
+            if one.account:
+                self.accounts.charge(one.account, sign * (one is versions[-1]), sign * one.size)
+        if versions and versions[-1].account and not (changed and changed[-1] is versions[-1]):
+            self.accounts.charge(versions[-1].account, sign, 0)
 
     # -- reads ------------------------------------------------------------------------------------
 
@@ -653,7 +654,7 @@ class Registry(StatePart):
     def history(self, name: str) -> VersionHistory:
         """Return the versions and tags of ``name``. They are empty if it is not published."""
         packed = self._files.get(name)
-        return self._removed.history(name) if packed is None else naming.unpack(packed)
+        return self._removed.history(name) if packed is None else self._written.unpack(name, packed)
 
     # -- snapshot ---------------------------------------------------------------------------------
 
@@ -686,3 +687,9 @@ class Registry(StatePart):
                     self.accounts.charge(row[ACCOUNT_AT], row is versions[-1], row[2])
             for content in dict.fromkeys(row[1] for row in versions):
                 self._contents.add(content, name)
+
+
+def _contents_only_of(versions: Sequence[Version], others: Sequence[Version]) -> list[bytes]:
+    """Return each content of ``versions`` once and in order, unless one of ``others`` has it."""
+    known = set(map(itemgetter(1), others if versions else ()))
+    return [*dict.fromkeys(one.content for one in versions if one.content not in known)]

@@ -15,7 +15,7 @@ from typing import Final
 
 from sortedcontainers import SortedDict
 
-from tracker_raft.machine.names.record import Version, VersionHistory
+from tracker_raft.machine.names.record import Version, VersionHistory, without
 from tracker_raft.machine.snapshot import row_checks
 from tracker_raft.machine.snapshot.digest import Digest
 from tracker_raft.machine.snapshot.keyed import KeyedRows
@@ -47,8 +47,7 @@ def unretained(history: VersionHistory, newest: int) -> list[Version]:
     """Return the versions that have no reason to stay unless they are in use."""
     if (first := len(history.kept) - newest) <= 0:
         return []
-    tagged = {version for _, version in history.tags}
-    return [one for one in history.kept[:first] if one.version not in tagged]
+    return without(history.kept[:first], set(map(itemgetter(1), history.tags)))
 
 
 class DroppedContents:

@@ -15,6 +15,7 @@ from tracker_raft.machine.names.content_index import ContentIndex
 from tracker_raft.machine.names.record import (
     Version,
     VersionHistory,
+    without,
 )
 from tracker_raft.machine.names.release_rules import ReleaseRules, StagedVersions
 from tracker_raft.machine.names.retention import DroppedContents, Uses, unretained, version_reasons
@@ -94,7 +95,7 @@ class RetentionPolicy:
             going = self.may_go(name, Pressure.RETENTION, newest)
         else:
             going = {one.version for one in unretained(history, newest)}
-        return [one for one in history.kept if one.version not in going]
+        return without(history.kept, going) if going else history.kept
 
     def drops_mark(self) -> bytes:
         """Return a mark that changes when :meth:`is_dropped` may have become true of a content."""

@@ -69,7 +69,7 @@ class Digest:
     To replace an item, remove the old one first.
     """
 
-    __slots__ = ("_pack", "_parts", "_total", "_waiting", "watchers")
+    __slots__ = ("_pack", "_parts", "_replaced", "_total", "_waiting", "watchers")
 
     def __init__(self) -> None:
         self.watchers: Mapping[Value, Watcher] = {}
@@ -78,6 +78,8 @@ class Digest:
         """The sum of the items' hashes, not yet reduced modulo :data:`_MODULUS`."""
         self._waiting: list[tuple[int, Item]] = []
         """The changes that wait to be hashed: (1, item added) or (-1, item removed)."""
+        self._replaced: dict[tuple[str, str], int] = {}
+        """Where the items of :meth:`replace` are among them, by kind and key."""
         self._parts: list[Part] = []
         # One packer for all items: three times faster than msgpack.packb, which makes one per call.
         self._pack = msgpack.Packer(use_bin_type=True).pack
@@ -106,6 +108,17 @@ class Digest:
         if len(self._waiting) >= WAITING_MAX:
             self._settle()
 
+    def replace(self, kind: str, key: str, old: bytes, new: bytes) -> None:
+        """Give an item another value. One that is replaced again while it waits is never hashed,
+        and takes no memory."""
+        at = self._replaced.get((kind, key))
+        if at is not None and self._waiting[at][1][-1] is old:
+            self._waiting[at] = 1, (kind, key, new)
+            return
+        self.remove(kind, key, old)
+        self._replaced[kind, key] = len(self._waiting)
+        self.add(kind, key, new)
+
     def remove_each(self, items: Sequence[Item]) -> None:
         """Remove many items of one kind, hashed at once."""
         if self.watchers:  # they are notified in order
@@ -115,7 +128,7 @@ class Digest:
     def _settle(self) -> None:
         if not self._waiting:
             return
-        waiting, self._waiting = self._waiting, []
+        waiting, self._waiting, self._replaced = self._waiting, [], {}
         signs, items = zip(*waiting, strict=True)
         self._total += sum(map(mul, signs, self._hashes(items)))
         if self.watchers:
