@@ -137,7 +137,7 @@ class BaseClient:
             self._requester.rotation.on_learned = saved.add
             if self._follows_saved:
                 self._requester.newly_saved = saved.take_new
-        self._watches = Watches(self._requester, self._renewal)
+        self._watches = Watches(self._requester, self.config, self._clock, self._renewal)
         if source is not trackers:
             self._selecting = selecting(source, self)
 
@@ -190,6 +190,7 @@ class BaseClient:
         LocalError.
         """
         self._requester.close()
+        self._watches.join()
 
     def __enter__(self) -> Self:
         return self

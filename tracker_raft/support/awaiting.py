@@ -21,7 +21,7 @@ from tracker_raft.support.system import forks
 from tracker_raft.support.system.cancel import Cancel, interrupted_by
 
 if TYPE_CHECKING:
-    from asyncio import Semaphore
+    from asyncio import AbstractEventLoop, Event, Semaphore
 
 T = TypeVar("T")
 Polls: TypeAlias = Generator[float, None, T]
@@ -205,9 +205,11 @@ def run_polls[T](polls: Polls[T], pause: Callable[[float], object]) -> T:
     return step[0]
 
 
-async def polled[T](polls: Polls[T], lane: Callable[[], Hashable]) -> T:
+async def polled[T](
+    polls: Polls[T], lane: Callable[[], Hashable], bell: Callable[[], Cancel] = Cancel
+) -> T:
     """Run a wait, and return its result. It has no thread and no place in its lane while it
-    pauses, so any number of waits make progress."""
+    pauses, so any number of waits make progress. ``bell`` gives a token that ends a pause early."""
     import asyncio
 
     while True:
@@ -215,7 +217,15 @@ async def polled[T](polls: Polls[T], lane: Callable[[], Hashable]) -> T:
             step = await awaited(lambda: _advance(polls))
         if isinstance(step, tuple):
             return step[0]
-        await asyncio.sleep(step)
+        loop, rung = asyncio.get_running_loop(), asyncio.Event()
+        with bell().waking(partial(_set_soon, loop, rung)), suppress(TimeoutError):
+            async with asyncio.timeout(step):
+                await rung.wait()
+
+
+def _set_soon(loop: AbstractEventLoop, event: Event) -> None:
+    with suppress(RuntimeError):  # the loop is closed
+        loop.call_soon_threadsafe(event.set)
 
 
 def _advance[T](polls: Polls[T]) -> float | tuple[T]:

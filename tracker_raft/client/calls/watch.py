@@ -8,17 +8,23 @@ A watch is *quiet* once it has had neither a change nor a failure for the time o
 stays with its tracker, pings it rarely, and makes each poll as long as the quiet has lasted, up to
 :data:`QUIET_WAIT_S`. A dead tracker closes the connection, and one without a leader ends the poll,
 so only a frozen or unreachable tracker takes longer to notice.
+
+Beyond :data:`LONG_POLLS_MAX`, the watches of a client share one poll (:mod:`.watch_feed`). Those
+that have no seat in it yet, or no more, ask on a timer.
 """
 
 from __future__ import annotations
 
 import logging
 import math
+import os
 from collections import deque
 from contextlib import nullcontext, suppress
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final, Self
 from weakref import WeakSet
 
+from tracker_raft.client.calls.watch_feed import Feed, Seat
 from tracker_raft.client.decoding import read_reply
 from tracker_raft.client.transport.call import Reply
 from tracker_raft.client.transport.deadline import Clock, Deadline
@@ -61,7 +67,11 @@ EARLY_S: Final = 0.01
 LONG_POLLS_MAX: Final = 32
 """The most watches of one client that wait in a long poll."""
 POLL_S, POLLS_PER_S = 0.25, 100
-"""The shortest pause between two requests of any further watch, and the rate of all of them."""
+"""The shortest pause between two requests of a watch that asks on a timer, and the rate of all."""
+FEED_DEADLINE_S: Final = 2.0
+"""After a failure of this length, the watches of the feed ask by themselves."""
+SEATED_S: Final = 3600.0
+"""The longest pause of a watch that has a seat."""
 
 _log = logging.getLogger(__name__)
 
@@ -69,9 +79,27 @@ _log = logging.getLogger(__name__)
 class Watches:
     """What the watches of one client share. Thread-safe."""
 
-    def __init__(self, requester: Requester, renewal: CertificateRenewal | None = None) -> None:
+    def __init__(
+        self,
+        requester: Requester,
+        config: ClientConfig,
+        clock: Clock,
+        renewal: CertificateRenewal | None = None,
+    ) -> None:
         self.requester, self.renewal = requester, renewal
         self._waiting, self._polling = WeakSet[object](), WeakSet[object]()
+        self._source_of = partial(_FeedSource, requester, config, clock, renewal)
+        self._feed = Feed(self._source_of)
+
+    @property
+    def feed(self) -> Feed:
+        if self._feed.pid != os.getpid():  # a forked child lacks the thread
+            self._feed = Feed(self._source_of)
+        return self._feed
+
+    def join(self) -> None:
+        """Wait for the end of the feed, after the client was closed."""
+        self.feed.join()
 
     def pause_s(self, watch: Watch) -> float:
         """Return the time between two requests of ``watch``, or 0 if it may long-poll."""
@@ -125,7 +153,7 @@ class Watch(AsyncClosing):
         among: Watches | None = None,
         lasts: bool = False,
     ) -> None:
-        self._among, self._lasts = among or Watches(requester), lasts
+        self._among, self._lasts = among or Watches(requester, config, clock), lasts
         self._outage = Outage(_log, f"the watch of {repr(prefix) if prefix else 'all names'}")
         self._has_answer = self._among.requester.seen > 0
         self._is_awaited = False
@@ -144,6 +172,8 @@ class Watch(AsyncClosing):
         self._told: deque[Change] = deque()
         """Changes received and not returned yet."""
         self._closed = Cancel()
+        self._seated: tuple[Feed, Seat] | None = None
+        self._has_lost_seat = False
         self._request(0.0)  # raises errors in the arguments now
         Deadline(deadline_s, clock)
 
@@ -158,7 +188,10 @@ class Watch(AsyncClosing):
 
     def __next__(self) -> Change:
         for pause_s in self._receive():
-            with suppress(LocalError):  # the next request meets the same end
+            ends = interrupting()
+            if self._seated is not None:
+                ends = Cancel(self._bell(), ends or Cancel())
+            with interrupted_by(ends), suppress(LocalError):  # the next step meets the same end
                 self._requester.pause(pause_s)
         if not self._told:
             raise StopIteration
@@ -173,12 +206,19 @@ class Watch(AsyncClosing):
         self._is_awaited = True
         try:
             # The long polls are bounded already, and must not fill the lane of the short ones.
-            await polled(self._receive(), lambda: self._among if self._pause_s() else self)
+            await polled(self._receive(), self._lane, self._bell)
         finally:
             self._is_awaited = False
         if not self._told:
             raise StopAsyncIteration
         return self._told.popleft()
+
+    def _lane(self) -> object:
+        return self._among if self._seated or self._pause_s() else self
+
+    def _bell(self) -> Cancel:
+        """Return the token that ends a pause early."""
+        return Cancel(self._closed, *([self._seated[1].bell] if self._seated else []))
 
     def _pause_s(self) -> float:
         return 0.0 if self._closed.is_set() else self._among.pause_s(self)
@@ -189,10 +229,16 @@ class Watch(AsyncClosing):
         while not self._told and not self._closed.is_set():
             if (idle_s := idle_until_s - self._clock()) <= 0:
                 return
+            if self._take_from_feed():
+                if not self._told:
+                    yield min(SEATED_S, idle_s)
+                continue
             pause_s = self._pause_s()
             try:
                 with reporting_outages() if self._lasts and self._has_answer else nullcontext():
                     self._poll(0.0 if pause_s else idle_s)
+                if pause_s and not self._told and self._take_seat():
+                    pause_s = 0.0
             except LocalError:
                 if not self._closed.is_set():
                     raise
@@ -208,6 +254,44 @@ class Watch(AsyncClosing):
                     pause_s = max(left_s, 0.0)  # not worth another request
             if pause_s and not self._told:
                 yield min(pause_s, idle_s)
+
+    def _take_seat(self) -> bool:
+        """Take a seat in the feed, and return whether the next step should follow at once."""
+        if self._has_lost_seat:  # the feed may fail again at once
+            self._has_lost_seat = False
+            return False
+        if self._seated is None:
+            feed = self._among.feed
+            self._seated = feed, feed.seat(self._request(0.0).prefix, self._place)
+            if self._closed.is_set():  # by another thread, just now
+                feed.leave(self._seated[1])
+            return True
+        return self._seated[1].since <= self._place
+
+    def _take_from_feed(self) -> bool:
+        """Take what the feed has received, and return whether it has all that is to come."""
+        if self._seated is None:
+            return False
+        feed, seat = self._seated
+        if feed is not self._among.feed:
+            self._seated = None
+            return False
+        if seat.since > self._place:
+            if seat.until is not None:
+                self._seated, self._has_lost_seat = None, True
+            seat.bell = Cancel()  # what has come must wait for the earlier changes
+            return False
+        self._among.leave(self)
+        changes, place, has_ended = feed.take(seat)
+        self._note(changes, place)
+        if has_ended:
+            self._seated, self._has_lost_seat = None, True
+        try:
+            self._requester.pause(0.0)
+        except LocalError:
+            if not (self._told or self._closed.is_set()):
+                raise
+        return not has_ended or bool(self._told) or self._closed.is_set()
 
     def _request(self, wait_s: float) -> WatchChanges:
         index, position = self._place
@@ -280,7 +364,9 @@ class Watch(AsyncClosing):
     def _take(self, reply: Reply) -> None:
         if self._among.renewal is not None:
             self._among.renewal.after_call()
-        changes, place = read_reply(self._request(0.0), reply, _changes)
+        self._note(*read_reply(self._request(0.0), reply, _changes))
+
+    def _note(self, changes: list[Change], place: Place) -> None:
         for change in changes:
             # Ignore changes before the requested position: they would be repeats.
             if change.place >= self._place:
@@ -297,6 +383,8 @@ class Watch(AsyncClosing):
         """
         self._closed.set()
         self._among.leave(self)
+        if (seated := self._seated) is not None and seated[0] is self._among.feed:
+            seated[0].leave(seated[1])
         self._requester.close()
 
     def __enter__(self) -> Self:
@@ -308,6 +396,37 @@ class Watch(AsyncClosing):
     def __repr__(self) -> str:
         index, position = self.place
         return f"<Watch {self.prefix!r} from {index}.{position} closed={self._closed.is_set()}>"
+
+
+class _FeedSource(Watch):
+    """Implements :class:`~tracker_raft.client.calls.watch_feed.Source`."""
+
+    def __init__(
+        self,
+        requester: Requester,
+        config: ClientConfig,
+        clock: Clock,
+        renewal: CertificateRenewal | None,
+        prefix: str,
+        place: Place,
+    ) -> None:
+        own, among = requester.sibling(), Watches(requester, config, clock, renewal)
+        super().__init__(
+            own,
+            prefix,
+            place,
+            config=config,
+            clock=clock,
+            among=among,
+            idle_s=None,
+            deadline_s=FEED_DEADLINE_S,
+        )
+        relax_deadline(self)
+
+    def page(self) -> tuple[list[Change], Place]:
+        self._poll(math.inf)
+        changes, self._told = [*self._told], deque()
+        return changes, self._place
 
 
 def relax_deadline(watch: Watch) -> None:
