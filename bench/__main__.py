@@ -21,6 +21,7 @@ from bench.data.repair import repair
 from bench.data.rollout import rollout
 from bench.data.s3 import s3
 from bench.data.small import one, small
+from bench.everyday.command import everyday
 from bench.month.command import month
 from bench.played.command import agents
 from bench.report.command import report
@@ -68,6 +69,7 @@ main.add_command(attack)
 main.add_command(capacity)
 main.add_command(compare)
 main.add_command(contention)
+main.add_command(everyday)
 main.add_command(failover)
 main.add_command(delta)
 main.add_command(download)

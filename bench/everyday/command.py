@@ -1,0 +1,114 @@
+"""Runs each job through each interface at both sizes, each size on a cluster of its own."""
+
+from __future__ import annotations
+
+import json
+import os
+import shlex
+import shutil
+import statistics
+import subprocess
+import sys
+import tempfile
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+from unittest.mock import patch
+
+import click
+
+from bench.everyday import growth, inputs
+from bench.everyday.growth import TIMES, Cost
+from bench.everyday.jobs import JOBS
+from bench.harness import measure
+from bench.harness.homes import COMMAND, Homes
+from bench.harness.meters import own_cpu_s
+from bench.harness.waiting import wait_quiet
+from tracker_raft.cluster.state import ProcessMark
+
+HOST = "operator"
+METER = Path(__file__).with_name("meter.py")
+
+
+class Stage:
+    """Three trackers, and this process as the peer that serves the inputs in ``top``."""
+
+    def __init__(self, top: Path, factor: float) -> None:
+        self._top, self._factor, self._calls = top, factor, 0
+        marks = map(ProcessMark.load, (top / "trackers").glob("*.pid"))
+        self._others = [os.getpid(), *(mark.pid for mark in marks if mark is not None)]
+
+    def _others_s(self) -> float:
+        return sum(map(own_cpu_s, self._others))
+
+    def cost(self, job: str, interface: str) -> Cost:
+        self._calls += 1
+        top, own = self._top, f"own{self._calls}"
+        command = [sys.executable, "-m", "bench.everyday.caller", job, interface]
+        command += [str(top), str(self._factor), own]
+        if interface == "command":
+            words = shlex.split(JOBS[job].command)
+            command = [COMMAND, *(x.format(top=top, out=top / "out" / own, own=own) for x in words)]
+        wait_quiet(self._others_s)
+        before_s = self._others_s()
+        run = subprocess.run(
+            [sys.executable, METER, *command], cwd=measure.ROOT, capture_output=True, check=False
+        )
+        others_s = self._others_s() - before_s
+        if run.returncode:
+            raise click.ClickException(f"{job} through {interface}: {run.stderr.decode()}")
+        shutil.rmtree(top / "out", ignore_errors=True)
+        return Cost(others_s=others_s, **json.loads(run.stdout))
+
+
+@contextmanager
+def staged(factor: float) -> Iterator[Stage]:
+    with tempfile.TemporaryDirectory(prefix="bench-") as folder:
+        homes, data = Homes(top := Path(folder), {}), ("--data-dir", f"{folder}/trackers")
+        homes.run(HOST, "up", "3", "--detach", *data)
+        try:
+            with (
+                patch.dict(os.environ, homes.environment(HOST), clear=True),
+                inputs.published(top, factor),
+            ):
+                yield Stage(top, factor)
+        finally:
+            homes.run(HOST, "down", *data)
+
+
+def interfaces_of(job: str) -> list[str]:
+    has = {"Python": True, "asyncio": JOBS[job].has_twin, "command": bool(JOBS[job].command)}
+    return [interface for interface, is_there in has.items() if is_there]
+
+
+def costs(calls: Sequence[tuple[str, str]], factor: float, runs: int) -> list[Cost]:
+    """Return the median costs of ``calls``, each a job with an interface."""
+    with staged(factor) as stage:
+        rounds = [[stage.cost(*call) for call in calls] for _ in range(runs)]
+    by_call = zip(*rounds, strict=True)
+    return [Cost(*map(statistics.median, zip(*own, strict=True))) for own in by_call]
+
+
+@click.command()
+@click.option("--job", "chosen", multiple=True, type=click.Choice(tuple(JOBS)))
+@click.option("--runs", default=1, type=click.IntRange(1, 3), help="Rounds of each call.")
+@click.option(
+    "--scale",
+    default=1.0,
+    type=click.FloatRange(0, 1, min_open=True),
+    help="Multiply the sizes by this, for a quick look.",
+)
+@measure.common_options
+def everyday(chosen: tuple[str, ...], runs: int, scale: float, as_json: bool, out: Path) -> None:
+    """Each everyday call at a usual size and at ten times that, through each interface."""
+    result = measure.Result("everyday", {"runs": runs, "scale": scale})
+    calls = [(job, interface) for job in chosen or JOBS for interface in interfaces_of(job)]
+    both = costs(calls, scale, runs), costs(calls, TIMES * scale, runs)
+    lines = [*growth.HEAD]
+    for (job, interface), usual, large in zip(calls, *both, strict=True):
+        words, grows = JOBS[job].words, JOBS[job].grows
+        lines.append(growth.line(words, interface, usual, large, grows=grows))
+        marks = growth.too_fast(usual, large, grows=grows)
+        figures = {"usual": usual._asdict(), "large": large._asdict(), "too_fast": marks}
+        result.figures[f"{job} through {interface}"] = figures
+    measure.finish(result, lines, as_json=as_json, out=out)
