@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import math
 import os
 import shlex
 import shutil
@@ -33,8 +34,9 @@ METER = Path(__file__).with_name("meter.py")
 class Stage:
     """Three trackers, and this process as the peer that serves the inputs in ``top``."""
 
-    def __init__(self, top: Path, factor: float) -> None:
-        self._top, self._factor, self._calls = top, factor, 0
+    def __init__(self, top: Path, factor: float, absent: dict[str, str]) -> None:
+        """``absent`` gets the error of each call that fails."""
+        self._top, self._factor, self._absent, self._calls = top, factor, absent, 0
         marks = map(ProcessMark.load, (top / "trackers").glob("*.pid"))
         self._others = [os.getpid(), *(mark.pid for mark in marks if mark is not None)]
 
@@ -56,13 +58,14 @@ class Stage:
         )
         others_s = self._others_s() - before_s
         if run.returncode:
-            raise click.ClickException(f"{job} through {interface}: {run.stderr.decode()}")
+            self._absent[f"{job} through {interface}"] = " ".join(run.stderr.decode().split()[-40:])
+            return Cost(math.nan, math.nan, math.nan)
         shutil.rmtree(top / "out", ignore_errors=True)
         return Cost(others_s=others_s, **json.loads(run.stdout))
 
 
 @contextmanager
-def staged(factor: float) -> Iterator[Stage]:
+def staged(factor: float, absent: dict[str, str]) -> Iterator[Stage]:
     with tempfile.TemporaryDirectory(prefix="bench-") as folder:
         homes, data = Homes(top := Path(folder), {}), ("--data-dir", f"{folder}/trackers")
         homes.run(HOST, "up", "3", "--detach", *data)
@@ -71,7 +74,7 @@ def staged(factor: float) -> Iterator[Stage]:
                 patch.dict(os.environ, homes.environment(HOST), clear=True),
                 inputs.published(top, factor),
             ):
-                yield Stage(top, factor)
+                yield Stage(top, factor, absent)
         finally:
             homes.run(HOST, "down", *data)
 
@@ -81,9 +84,11 @@ def interfaces_of(job: str) -> list[str]:
     return [interface for interface, is_there in has.items() if is_there]
 
 
-def costs(calls: Sequence[tuple[str, str]], factor: float, runs: int) -> list[Cost]:
+def costs(
+    calls: Sequence[tuple[str, str]], factor: float, runs: int, absent: dict[str, str]
+) -> list[Cost]:
     """Return the median costs of ``calls``, each a job with an interface."""
-    with staged(factor) as stage:
+    with staged(factor, absent) as stage:
         rounds = [[stage.cost(*call) for call in calls] for _ in range(runs)]
     by_call = zip(*rounds, strict=True)
     return [Cost(*map(statistics.median, zip(*own, strict=True))) for own in by_call]
@@ -103,12 +108,16 @@ def everyday(chosen: tuple[str, ...], runs: int, scale: float, as_json: bool, ou
     """Each everyday call at a usual size and at ten times that, through each interface."""
     result = measure.Result("everyday", {"runs": runs, "scale": scale})
     calls = [(job, interface) for job in chosen or JOBS for interface in interfaces_of(job)]
-    both = costs(calls, scale, runs), costs(calls, TIMES * scale, runs)
+    both = [costs(calls, factor, runs, result.absent) for factor in (scale, TIMES * scale)]
     lines = [*growth.HEAD]
     for (job, interface), usual, large in zip(calls, *both, strict=True):
+        if f"{job} through {interface}" in result.absent:
+            continue
         words, grows = JOBS[job].words, JOBS[job].grows
         lines.append(growth.line(words, interface, usual, large, grows=grows))
         marks = growth.too_fast(usual, large, grows=grows)
         figures = {"usual": usual._asdict(), "large": large._asdict(), "too_fast": marks}
         result.figures[f"{job} through {interface}"] = figures
     measure.finish(result, lines, as_json=as_json, out=out)
+    if result.absent:
+        raise click.ClickException("; ".join(f"{x}: {why}" for x, why in result.absent.items()))

@@ -196,7 +196,7 @@ async def update(scene: Scene) -> None:
     await done(scene.peer.fetch("folders/wide", scene.top / "copy", update=True))
 
 
-@job("list the 2,000 files of a version", "get folders/wide --list")
+@job("list the 2,000 files of a version")
 async def list_files(scene: Scene) -> None:
     await count(await done(scene.peer.list_files("folders/wide")))
 
