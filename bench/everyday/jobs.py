@@ -223,7 +223,7 @@ async def many_shares(scene: Scene) -> None:
         await done(scene.peer.share(file, f"{scene.own}/{file.name}"))
 
 
-@job("share 30 files in one call", "share {top}/single --each --name {own}")
+@job("share 30 files in one call", "share {top}/single --each --prefix {own}/")
 async def share_each(scene: Scene) -> None:
     await done(scene.peer.share_each(scene.top / "single", f"{scene.own}/"))
 

@@ -61,6 +61,7 @@ class Arrivals:
             inventory.note(entry, stamps[entry.path], self._private_until_ns, is_synced=is_synced)
             if may_have_moved:
                 inventory.restamp(entry.path)
+        stamps.clear()
         inventory.save(version)
 
 

@@ -375,13 +375,16 @@ class Inventory:
         the files ``without``. It raises nothing."""
         if (record := self._record) is None:
             return
+        changes: dict[str, Known | None]
+        entries: Iterable[FileEntry] = version.files
         if self._trusts_record and record.version is not None:
             paths = changed_paths(record.version, version).union(self._learned, without)
+            changes, numbers = dict.fromkeys(paths), numbers_of(version, paths)
+            entries = map(version.files.__getitem__, numbers)
         else:
-            paths = {*self._recorded, *map(path_of, version.files)}
-        changes: dict[str, Known | None] = dict.fromkeys(paths)
+            changes = dict.fromkeys(self._recorded)
         unsure = self._guessed if self.is_reliable else ()
-        for entry in map(version.files.__getitem__, numbers_of(version, paths)):
+        for entry in entries:
             one = self._known(path := entry.path)
             is_same = one is not None and (one[1] is entry or one[1] == entry)
             if one is not None and is_same and path not in unsure and path not in without:
@@ -394,6 +397,7 @@ class Inventory:
             is_reliable=self.is_reliable,
             mount=None if is_synced else mount_of(self._top) or b"",
             has_manifest=version.id in self._manifests,
+            is_continued=self._trusts_record,
         )
 
 

@@ -110,16 +110,18 @@ class RecordedStamps:
         is_reliable: bool,
         mount: bytes | None,
         has_manifest: bool,
+        is_continued: bool,
     ) -> None:
-        """Record ``version``, which differs from the last one at most at the paths of ``changes``.
-        There, None means no stamps or no file. ``has_manifest`` says that the other record has that
-        of the version."""
+        """Record ``version`` with the ``changes`` of the stamps, in which None means no stamps or
+        no file. If it ``is_continued``, they name each path at which it differs from the last one.
+        ``has_manifest`` says that the other record has that of the version."""
         if self._cache is None:
             return
-        is_same = True
+        is_same = all(self.files.get(path) == known for path, known in changes.items())
         for path, known in changes.items():
-            is_same &= self.files.pop(path, None) == known
-            if known is not None:
+            if known is None:
+                self.files.pop(path, None)
+            else:
                 self.files[path] = known
         name = name if version.kind is Kind.FILE else ""
         row = {"content": version.id, "name": name, "reliable": is_reliable, "mount": mount}
@@ -128,7 +130,7 @@ class RecordedStamps:
         old, self._row, self.version = self._row, row, version
         if is_same and row == old:
             return
-        is_alike = row == old | {"content": version.id, "mount": mount}
+        is_alike = is_continued and row == old | {"content": version.id, "mount": mount}
         self._spent += BLOCK_BYTES + STAMPS_BYTES * (len(self._changed) + len(changes))
         is_cheaper = self._spent < STAMPS_BYTES * len(version.files)
         if self._base is not None and is_alike and is_cheaper and self._cache.touch(self._key):

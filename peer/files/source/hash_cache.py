@@ -36,7 +36,7 @@ import os
 import secrets
 import stat
 import struct
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Buffer, Callable, Iterable, Iterator
 from pathlib import Path
 from typing import Any
 
@@ -232,14 +232,15 @@ class HashCache:
 
         Files that are not settled are left out. Disk errors are not raised.
         """
-        settled = {
-            path: stamps + hashes
-            for path, stamps, hashes in files
-            if is_settled(stamps, remembered.read_from_ns)
-        }
-        if settled != remembered.files:
-            self.write(top, settled)
-        elif settled:
+        rows, count, is_same = msgpack.Packer(autoreset=False), 0, True
+        for path, stamps, hashes in files:  # a map of them all would take twice the memory
+            if is_settled(stamps, remembered.read_from_ns):
+                rows.pack(path)
+                rows.pack(known := stamps + hashes)
+                count, is_same = count + 1, is_same and remembered.files.get(path) == known
+        if not is_same or count != len(remembered.files):
+            self._store(top, msgpack.Packer().pack_map_header(count), rows.getbuffer())
+        elif count:
             self.touch(top)
 
     def touch(self, top: str) -> bool:
@@ -251,10 +252,13 @@ class HashCache:
 
     def write(self, top: str, files: dict[str, Any]) -> bool:
         """Replace the map that is kept for ``top``, and return whether the disk has taken it."""
+        return self._store(top, msgpack.packb(files))
+
+    def _store(self, top: str, *packed_map: Buffer) -> bool:
         try:
             self.folder.mkdir(mode=0o700, parents=True, exist_ok=True)
             with _own_folder(self.folder) as folder:
-                _write(folder, self._place(top), _encode(top, files))
+                _write(folder, self._place(top), _encode(top, packed_map))
             self._prune()
         except OSError as error:
             _log.info("hashes of %s are not remembered: %s", top, error)
@@ -314,9 +318,12 @@ def from_environment() -> HashCache | None:
     return None if cache is None else HashCache(cache / "hashes")
 
 
-def _encode(top: str, files: dict[str, bytes]) -> bytes:
-    body: bytes = msgpack.packb({"top": os.fsencode(top), "files": files})
-    return HEADER + hashlib.sha256(body).digest() + body
+def _encode(top: str, packed_map: Iterable[Buffer]) -> bytes:
+    packer, digest = msgpack.Packer(), hashlib.sha256()
+    body = packer.pack_map_header(2), *map(packer.pack, ("top", os.fsencode(top), "files"))
+    for part in (body := (*body, *packed_map)):
+        digest.update(part)
+    return b"".join((HEADER, digest.digest(), *body))
 
 
 def _decode(data: bytes, top: str) -> dict[str, bytes]:

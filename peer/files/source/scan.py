@@ -15,7 +15,9 @@ from __future__ import annotations
 import hashlib
 import os
 import threading
+from array import array
 from collections.abc import Callable, Iterable, Iterator
+from itertools import chain, islice, repeat
 from pathlib import Path
 
 from msgspec import Struct
@@ -154,7 +156,7 @@ def _manifest_of(
     *,
     is_offered: bool = True,
 ) -> Scanned:
-    names = sorted(found.files, key=str.encode)
+    names = sorted(found.files)  # the order of code points is the order of their UTF-8 bytes
     each = [found.files[name] for name in names]
     sources = tuple(file.source for file in each)
     if piece_bytes is None:
@@ -226,26 +228,34 @@ class _Hasher:
     def run(self, threads: int, known: Iterable[bytes | None] = ()) -> list[bytes]:
         """Return the joined piece hashes of each file. ``known`` has the cached ones, and None for
         the others."""
-        parts: list[list[bytes]] = [[] for _ in self._sources]
-        todo = set(range(len(self._sources)))
-        for file, joined in enumerate(known):
-            if joined is not None:
-                parts[file].append(joined)
-                todo.remove(file)
+        hashes, todo = [b""] * len(self._sources), array("q")
+        recalled = chain(known, repeat(None))
+        for file, joined in enumerate(islice(recalled, len(hashes))):
+            if joined is None:
+                todo.append(file)
+            else:
+                hashes[file] = joined
                 self._done += self._sources[file].size
         if len(todo) < len(self._sources):
             self._report(0)
-        self._hash(sorted(todo), threads, parts)
-        return [b"".join(part) for part in parts]
+        self._hash(todo, threads, hashes)
+        return hashes
 
-    def _hash(self, files: list[int], threads: int, parts: list[list[bytes]]) -> None:
+    def _hash(self, files: Iterable[int], threads: int, hashes: list[bytes]) -> None:
+        later: dict[int, list[bytes]] = {}  # of the files that have several slices
+
         def take(hashed: list[tuple[int, bytes]]) -> None:
             for file, joined in hashed:
-                parts[file].append(joined)
+                if hashes[file]:
+                    later.setdefault(file, []).append(joined)
+                else:
+                    hashes[file] = joined
 
         in_parallel("hash", self._hash_batch, self._batches(files), take, threads=threads)
+        for file, parts in later.items():
+            hashes[file] += b"".join(parts)
 
-    def _batches(self, files: list[int]) -> Iterator[list[_Slice]]:
+    def _batches(self, files: Iterable[int]) -> Iterator[list[_Slice]]:
         slice_bytes = max(SLICE_BYTES // self._piece_bytes, 1) * self._piece_bytes
         batch: list[_Slice] = []
         batch_bytes = 0
