@@ -24,7 +24,7 @@ async def main(job: str, interface: str, top: str, factor: str, own: str) -> Non
         else:
             client = ends.enter_context(TrackerClient())
             peer = ends.enter_context(Peer(agent=False))
-        await done(client.lookup("tagged"))
+        await done(client.list(limit=1))
         scene = Scene(client, peer, Path(top), float(factor), own, is_awaited)
         began_s = time.process_time()
         await JOBS[job].call(scene)

@@ -11,6 +11,7 @@ import statistics
 import subprocess
 import sys
 import tempfile
+import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
@@ -36,16 +37,18 @@ class Stage:
 
     def __init__(self, top: Path, factor: float, absent: dict[str, str]) -> None:
         """``absent`` gets the error of each call that fails."""
-        self._top, self._factor, self._absent, self._calls = top, factor, absent, 0
+        self._top, self._factor, self._absent = top, factor, absent
         marks = map(ProcessMark.load, (top / "trackers").glob("*.pid"))
-        self._others = [os.getpid(), *(mark.pid for mark in marks if mark is not None)]
+        self._trackers = [mark.pid for mark in marks if mark is not None]
+
+    def trackers_s(self) -> float:
+        return sum(map(own_cpu_s, self._trackers))
 
     def _others_s(self) -> float:
-        return sum(map(own_cpu_s, self._others))
+        return self.trackers_s() + time.process_time()
 
     def cost(self, job: str, interface: str) -> Cost:
-        self._calls += 1
-        top, own = self._top, f"own{self._calls}"
+        top, own = self._top, f"own-{os.urandom(4).hex()}"
         command = [sys.executable, "-m", "bench.everyday.caller", job, interface]
         command += [str(top), str(self._factor), own]
         if interface == "command":
@@ -65,18 +68,15 @@ class Stage:
 
 
 @contextmanager
-def staged(factor: float, absent: dict[str, str]) -> Iterator[Stage]:
-    with tempfile.TemporaryDirectory(prefix="bench-") as folder:
-        homes, data = Homes(top := Path(folder), {}), ("--data-dir", f"{folder}/trackers")
-        homes.run(HOST, "up", "3", "--detach", *data)
-        try:
-            with (
-                patch.dict(os.environ, homes.environment(HOST), clear=True),
-                inputs.published(top, factor),
-            ):
-                yield Stage(top, factor, absent)
-        finally:
-            homes.run(HOST, "down", *data)
+def cluster_in(top: Path) -> Iterator[None]:
+    """Run three trackers during the block, as the default cluster of this process."""
+    homes, data = Homes(top, {}), ("--data-dir", f"{top}/trackers")
+    homes.run(HOST, "up", "3", "--detach", *data)
+    try:
+        with patch.dict(os.environ, homes.environment(HOST), clear=True):
+            yield
+    finally:
+        homes.run(HOST, "down", *data)
 
 
 def interfaces_of(job: str) -> list[str]:
@@ -88,7 +88,12 @@ def costs(
     calls: Sequence[tuple[str, str]], factor: float, runs: int, absent: dict[str, str]
 ) -> list[Cost]:
     """Return the median costs of ``calls``, each a job with an interface."""
-    with staged(factor, absent) as stage:
+    with (
+        tempfile.TemporaryDirectory(prefix="bench-") as folder,
+        cluster_in(top := Path(folder)),
+        inputs.published(top, factor),
+    ):
+        stage = Stage(top, factor, absent)
         rounds = [[stage.cost(*call) for call in calls] for _ in range(runs)]
     by_call = zip(*rounds, strict=True)
     return [Cost(*map(statistics.median, zip(*own, strict=True))) for own in by_call]

@@ -28,6 +28,7 @@ from bench.report import (
     page,
     published,
     sick,
+    sizes,
     stores,
     thousands,
     training,
@@ -77,8 +78,12 @@ CASES: dict[str, Case] = {
         data_sets.data_set,
         edits.edit,
         edits.edit_100000,
+        edits.edit_live,
         edits.edit_large,
         edits.edit_update,
+        sizes.watches,
+        sizes.tagged,
+        sizes.wide_memory,
         delegated.mirror,
         images.image_fleet,
         images.image_requests,
@@ -140,9 +145,10 @@ def report(
         click.echo(f"{name} took {time.monotonic() - begun_s:.0f} s", err=True)
         if rows:
             cases[name] = Measured(release, machine, rows)
-        if write and name not in result.absent:
+        if write and name not in result.absent and name not in page.FOR_TUNING:
             published.update(measure.ROOT, {name: cases[name]}, tuple(CASES))
     lines = [*page.table(cases), *(f"{name}: {why}" for name, why in result.absent.items())]
+    lines += page.ceilings([row for one in cases.values() for row in one.rows])
     measure.finish(result, lines, as_json=as_json, out=out)
     if write and result.absent:
         raise click.ClickException(f"these cases keep their old rows: {', '.join(result.absent)}")

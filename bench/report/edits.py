@@ -13,7 +13,8 @@ import subprocess
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
@@ -31,6 +32,7 @@ AFTERMATH_S = 2.0
 """A measurement ends when the hosts have been quiet for this long, so that late work counts."""
 FIRST_COPY_S = 3600.0
 RSYNC_PORT = 873
+WRITTEN_BUDGET_MB = 1.0
 
 
 class Change(NamedTuple):
@@ -110,20 +112,20 @@ def _by_itself() -> float:
 
 
 @contextmanager
-def _watched(sides: Sides) -> Iterator[subprocess.Popen[bytes]]:
+def _watched(sides: Sides, how: str = "--watch") -> Iterator[subprocess.Popen[bytes]]:
     """Start three trackers and a watched share, as the guide to sharing does."""
     giver, data = sides.giver, ("--data-dir", sides.giver.home / "trackers")
     giver.p2p("up", 3, "--detach", "--listen", giver.address, *data)
     try:
         sides.taker.p2p("join", giver.p2p("invite", "--as", "reader").strip())
-        yield giver.serve("share", FOLDER, "--watch")
+        yield giver.serve("share", FOLDER, how)
     finally:
         giver.p2p("down", *data)
 
 
 @contextmanager
-def _follow(sides: Sides) -> Iterator[Update]:
-    with _watched(sides):
+def _follow(sides: Sides, how: str = "--watch") -> Iterator[Update]:
+    with _watched(sides, how):
         sides.taker.start(*PROGRAM, "follow", FOLDER, "-o", FOLDER)
         yield _by_itself
 
@@ -264,6 +266,16 @@ def edit_100000(folder: Path, scale: Scale) -> Iterator[Figure]:
     )
     for (words, (ours,)), (fewer, (theirs,)) in zip(many.items(), few.items(), strict=True):
         yield from figures(f"`follow`, an edit of {words}", f"ours with {fewer}", ours, theirs)
+
+
+def edit_live(folder: Path, scale: Scale) -> Iterator[Figure]:
+    work, live = small_files(scale.of(100_000)), partial(_follow, how="--live")
+    words = max(work.edits, key=work.edits.__getitem__)
+    work = replace(work, edits={words: work.edits[words]})
+    (samples,) = _measured(folder, work, scale.rounds, (live,))[words]
+    written = [one.usage.written / 1e6 for one in samples]
+    case = f"`follow` of a live share, an edit of {words}: written"
+    yield Figure(case, "our budget", "MB", written, [WRITTEN_BUDGET_MB] * len(written))
 
 
 def edit_large(folder: Path, scale: Scale) -> Iterator[Figure]:

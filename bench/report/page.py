@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from html import escape
 
 from bench.report.figure import Measured, Row
@@ -13,22 +14,38 @@ PLOT = "pictures/performance.svg"
 ROW_PX, LABELS_PX, HALF_PX = 36, 480, 190
 OCTAVES = 5
 """The plot reaches from 1/32 to 32."""
+FIRST = "The library at a glance"
+GLANCE = {
+    "failed-leader": (0, 2, 3),
+    "writes": (0, 1),
+    "idle": (1,),
+    "store": (0, 2, 7),
+    "large-file": (0,),
+    "small-file": (0,),
+    "many-files": (0,),
+    "edit": (4, 3),
+    "edit-100000": (3,),
+    "edit-live": (0,),
+    "edit-update": (3,),
+    "watches": (0,),
+    "tagged": (0,),
+    "wide-memory": (0,),
+}
+"""The cases of the first table, each with the positions of the rows that the page shows."""
+FOR_TUNING = "cpu", "lock", "lock-shard", "model-5-core", "model-16-core", "edit-large"
+"""The cases that the page does not show."""
 GROUPS = {
-    "Trackers": ("failed-leader", "hanging-disk", "writes", "idle"),
-    "A store inside a service": ("store", "store-20000"),
-    "One download": ("large-file", "small-file", "many-files", "capped-flows", "far-seeder"),
-    "CPU time and memory": ("cpu", "lock", "lock-shard", "memory"),
-    "Edits in a shared folder": ("edit", "edit-100000", "edit-large", "edit-update"),
+    FIRST: tuple(GLANCE),
+    "A hanging disk": ("hanging-disk",),
+    "A store inside a service": ("store-20000",),
+    "One download": ("capped-flows", "far-seeder", "memory"),
     "New versions": ("step", "deltas", "data-set"),
     "Fleets": (
         *("swarm", "swarm-16", "swarm-16-slow", "swarm-32"),
         *("first-push", "turn", "lost-copy", "sick-host"),
     ),
     "Two zones": ("zones", "zones-trunk"),
-    "A model on fast links": (
-        *("model-5", "model-5-core", "model-9"),
-        *("model-16", "model-16-core", "model-16-shard", "model-32"),
-    ),
+    "A model on fast links": ("model-5", "model-9", "model-16", "model-16-shard", "model-32"),
     "Busy fleets": ("names-40", "names-400", "hosts-40", "hosts-100", "hosts-200"),
     "Thousands of played hosts, which move no files": ("played-10000", "played-3000"),
     "Mirrors": ("mirror", "image-fleet", "image-requests", "image-alone", "image-memory"),
@@ -51,7 +68,10 @@ def shown(value: float, unit: str) -> str:
 
 def grouped(cases: Mapping[str, Measured]) -> dict[str, dict[str, Measured]]:
     """The cases under each heading that has any."""
-    left = dict(cases)
+    left = {name: one for name, one in cases.items() if name not in FOR_TUNING}
+    for name in GLANCE.keys() & left.keys():
+        rows = left[name].rows
+        left[name] = replace(left[name], rows=[rows[at] for at in GLANCE[name] if at < len(rows)])
     groups = {
         heading: {name: left.pop(name) for name in names if name in left}
         for heading, names in GROUPS.items()
@@ -60,8 +80,8 @@ def grouped(cases: Mapping[str, Measured]) -> dict[str, dict[str, Measured]]:
 
 
 def rows_of(cases: Mapping[str, Measured]) -> list[Row]:
-    """All rows, in the order of the page."""
-    return [row for own in grouped(cases).values() for one in own.values() for row in one.rows]
+    """The rows of the first table."""
+    return [row for one in grouped(cases).get(FIRST, {}).values() for row in one.rows]
 
 
 def line(row: Row, release: str = "") -> str:
@@ -88,7 +108,7 @@ def provenance(cases: Mapping[str, Measured]) -> str:
     for name, one in cases.items():
         names.setdefault(f"{one.release} on {one.machine}", []).append(f"`{name}`")
     if len(names) == 1:
-        return f"All rows were measured with release {next(iter(names))}."
+        return f"Measured with release {next(iter(names))}."
     items = (f"- Release {setting}: {', '.join(own)}." for setting, own in names.items())
     return "\n".join(("The rows come from different releases or machines:", "", *items))
 
@@ -109,12 +129,13 @@ def ceilings(rows: Sequence[Row]) -> list[str]:
 
 def section(cases: Mapping[str, Measured]) -> str:
     """What stands between :data:`BEGIN` and :data:`END`."""
-    is_mixed = len({one.release for one in cases.values()}) > 1
-    parts = [provenance(cases)]
+    parts = []
     for heading, own in grouped(cases).items():
-        parts += [f"## {heading}", "\n".join(table(own, with_release=is_mixed))]
-    parts += ["## All ratios", f"![The ratios as bars, on a logarithmic scale.]({PLOT})"]
-    return "\n\n".join((BEGIN, *parts, *ceilings(rows_of(cases)), END))
+        is_mixed = len({one.release for one in own.values()}) > 1
+        parts += [f"## {heading}", "\n".join(table(own, with_release=is_mixed)), provenance(own)]
+        if heading == FIRST:
+            parts.append(f"![These ratios as bars, on a logarithmic scale.]({PLOT})")
+    return "\n\n".join((BEGIN, *parts, END))
 
 
 def replaced(page: str, new_section: str) -> str:

@@ -26,7 +26,7 @@ def load(root: Path) -> dict[str, Measured]:
 def update(root: Path, new: Mapping[str, Measured], order: Sequence[str]) -> None:
     """Replace the rows of the cases in ``new``, and keep the others that ``order`` names."""
     known = {**load(root), **new}
-    cases = {name: known[name] for name in order if name in known}
+    cases = {name: known[name] for name in order if name in known and name not in page.FOR_TUNING}
     record = {name: asdict(one) for name, one in cases.items()}
     texts = {
         RECORD: json.dumps(record, indent=1) + "\n",

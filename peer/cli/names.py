@@ -39,6 +39,8 @@ from tracker_raft.support.output.units import size
 from tracker_raft.support.values import hex_digits
 
 PEERS_SHOWN_MAX = 200
+TAGS_SHOWN = 16
+"""With more tags, a row of ``ls`` names only those of its own version."""
 level_option = click.option(
     "--level",
     type=click.Choice([Level.LINEARIZABLE.value, Level.LOCAL.value]),
@@ -304,7 +306,10 @@ def own_tags(record: FileRecord) -> list[tuple[str, int]]:
 def _notes(record: FileRecord) -> str:
     """Return the notes that ``ls`` shows for a version: its tags, and how long no peer has served
     it."""
-    notes = [f"{tag}=v{version}" for tag, version in record.tags]
+    shown = record.tags if len(record.tags) <= TAGS_SHOWN else own_tags(record)
+    notes = [f"{tag}=v{version}" for tag, version in shown]
+    if more := len(record.tags) - len(shown):
+        notes.append(f"({more} tags on other versions; see --versions)")
     if record.unseeded_ms:
         notes.append(f"unseeded for {record.unseeded_ms // 1000} s")
     return " ".join(notes)

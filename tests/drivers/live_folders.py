@@ -87,7 +87,7 @@ class Lab:
 def count_as_large(monkeypatch):
     """Let each folder be watched and recorded as a large one is, with no check of files in turn."""
     monkeypatch.setattr(watched_copy, "FILES_MIN", 0)
-    monkeypatch.setattr(watched_copy, "IN_TURN", 0)
+    monkeypatch.setattr(watched_copy, "FILES_PER_S", 0)
     monkeypatch.setattr(inventory, "FILES_PER_DOUBT", 0)
     monkeypatch.setattr(delivered_versions, "WHOLE_BYTES_MAX", 0)
     monkeypatch.setattr(recorded_stamps, "BLOCK_BYTES", -200)

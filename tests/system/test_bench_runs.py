@@ -59,6 +59,8 @@ RUNS = [
     run("delta --model {model} --runs 1 --agents 0", "resharded"),
     slow("delta --model {model} --runs 0 --agents 2", "agents step", needs_namespaces),
     run("download --mib 2 --runs 1 --trackers 1 --rival none --shape 1to1", "peer_to_copy 1to1"),
+    run("everyday --scale 0.01 --job lookup", "lookup through asyncio"),
+    slow("everyday --scale 0.01", "share-each through command"),
     run("failover --no-secure --faults 1 --kind kill --rival none", "tracker-raft kill"),
     slow("growth --contents 2 --placements 1 --runs 1 --seconds 0.5", "placing"),
     slow("mirror --hosts 2 --mb 1 --warm-mb 1 --no-direct", "agent_mib", needs_namespaces),
@@ -166,6 +168,19 @@ RUNS = [
         "report --case edit-100000 --runs 1 --scale 0.005",
         "`follow`, an edit of 1 of 500 files: on the wire",
         needs_namespaces,
+    ),
+    slow(
+        "report --case edit-live --runs 1 --scale 0.005",
+        "`follow` of a live share, an edit of 2 of 500 files: written",
+        needs_namespaces,
+    ),
+    *(
+        run(f"report --case {case} --runs 1 --scale 0.01", figure)
+        for case, figure in (
+            ("watches", "a client's CPU time for 10 watches, each with one change"),
+            ("tagged", "the trackers' CPU time for the last 1 of 10 tagged versions"),
+            ("wide-memory", "peak memory of `share` and `get` together, for 2,000 files"),
+        )
     ),
     slow("report --case played-3000 --scale 0.002", "kept open by each of 6 played hosts"),
     run("rollout --agents 2 --pieces 10 --runs 1 --seconds 0.1", "tenth"),

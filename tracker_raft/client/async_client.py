@@ -177,7 +177,7 @@ class AsyncTrackerClient(Wrapper[TrackerClient]):
             idle_s=idle_s,
             deadline_s=deadline_s,
         )
-        return Opening(self._awaited(call))
+        return Opening(self._awaited(call, keeps_deadline=True))
 
     async def peers(
         self,

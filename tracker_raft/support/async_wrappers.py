@@ -65,13 +65,18 @@ class Wrapper[Blocking: _Closable]:
         return None
 
     async def _awaited[T](
-        self, call: partial[T], run: Callable[[partial[T]], T] = operator.call
+        self,
+        call: partial[T],
+        run: Callable[[partial[T]], T] = operator.call,
+        *,
+        keeps_deadline: bool = False,
     ) -> T:
         """Await a call of the blocking object. ``run`` makes it in its thread, and may add
-        arguments. The wait for a thread counts towards the call's deadline."""
+        arguments. The wait for a thread counts towards the call's deadline, unless its result
+        ``keeps_deadline`` for its later work."""
         limit_s = self._deadline_s(call.keywords.get("deadline_s"))
         async with in_lane((call.func, call.keywords.get("wait") is True), limit_s) as late_s:
-            if late_s and limit_s is not None:
+            if late_s and limit_s is not None and not keeps_deadline:
                 call = partial(call, deadline_s=max(limit_s - late_s, LEAST_S))
             return await awaited(lambda: run(call))
 

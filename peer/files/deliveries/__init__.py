@@ -25,5 +25,7 @@ These modules let an update leave the unchanged files alone:
    chooses the renames for the :mod:`.differences`, within the :mod:`.wholes` that patterns select.
    :mod:`.delivery_lock` keeps two updates from mixing their versions.
 2. :mod:`.inventory` knows the bytes of the files from their :mod:`.stamps`, and :mod:`.arrivals`
-   adds the new files to it.
+   adds the new files to it. :mod:`.recorded_stamps` keeps that on disk.
+3. :mod:`.watched_copy` learns from the system where a large folder has changed, so that only that
+   :mod:`.region` is compared.
 """

@@ -22,7 +22,6 @@ from peer.content.paths import entry_at, is_within, numbers_of, part_of
 from peer.files.deliveries.delivered_versions import WrittenVersions
 from peer.files.deliveries.known_files import KnownFiles
 from peer.files.deliveries.records import was_shared
-from peer.files.deliveries.region import WHOLE
 from peer.progress import Fetched
 from tracker_raft.support.output.last_resort import always_heard
 from tracker_raft.support.output.units import first_few
@@ -163,14 +162,13 @@ class Ownership:
 
     def is_as_left(self, inventory: Inventory) -> bool:
         """Return whether the last fetch has left the destination as a copy of its name, and it is
-        unchanged. For a running subscriber it is enough that no entry at its top has come or gone,
-        or that few entries were reported."""
+        unchanged. For a running subscriber it is enough that no entry at its top has come or
+        gone."""
         written = self.written
         if not written.manifests or written.others or written.notes.unwritten:
             return False
-        if written.left_as is None:
-            return inventory.is_as_recorded()
-        return written.left_as == self._folder_now() or inventory.region() is not WHOLE
+        is_same_top = written.left_as is not None and written.left_as == self._folder_now()
+        return is_same_top or inventory.is_as_recorded()
 
     def _folder_now(self) -> tuple[int, int] | None:
         with suppress(OSError):

@@ -58,6 +58,7 @@ class RecordedStamps:
         self._changed: set[str] = set()
         """The paths whose stamps or entries differ from those of the first map."""
         self._spent = 0
+        self._state = self._state_now()
         with suppress(P2PError, TypeError, ValueError, KeyError):
             self._load(manifests)
 
@@ -72,6 +73,15 @@ class RecordedStamps:
     @property
     def mount(self) -> object:
         return self._row.get("mount", b"")
+
+    def _state_now(self) -> bytes | None:
+        return None if self._cache is None else self._cache.stamps(self._key)
+
+    def is_current(self, manifests: Mapping[bytes, Manifest]) -> bool:
+        """Return whether this is about one of ``manifests``, and no other fetch has written the
+        record anew."""
+        is_listed = self.version is not None and self.version.id in manifests
+        return is_listed and self._state == self._state_now()
 
     def _load(self, manifests: Mapping[bytes, Manifest]) -> None:
         if self._cache is None:
@@ -138,6 +148,7 @@ class RecordedStamps:
             self._write_later(self._base, version)
         else:
             self._write_all(version)
+        self._state = self._state_now()
 
     def _stamps_at(self, entry: FileEntry) -> bytes:
         return _UNKNOWN if (known := self.files.get(entry.path)) is None else known[0]

@@ -7,7 +7,7 @@ Rules
 * A directory is watched before it is read. So whatever changes afterwards is reported, and becomes
   a doubt until a look has shown it to be right.
 * The system misses writes through a hard link elsewhere, and through a memory mapping until that
-  ends. So each look also checks some files in turn.
+  ends. So each look also checks files in turn, as many as the time since the last one allows.
 * Where it may miss more, or where two spellings are one name, each update compares everything.
 * This only plans. The delivery still hashes each file before it destroys it.
 """
@@ -15,7 +15,7 @@ Rules
 from __future__ import annotations
 
 import os
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -27,13 +27,15 @@ from peer.files.deliveries.recorded_stamps import RecordedStamps
 from peer.files.deliveries.region import WHOLE, Region
 from peer.files.deliveries.survey import Survey
 from peer.files.destination import part_path
+from peer.files.source.hash_cache import stamps_of
 from peer.files.volume import is_one_name
 from peer.tasks.directory_watch import DirectoryWatch
+from tracker_raft.support.system import real_time as time
 
 FILES_MIN: Final = 1000
 """Comparing fewer files takes too little time to be worth the user's watches."""
-IN_TURN: Final = 64
-"""The number of files that each look checks without a report."""
+FILES_PER_S: Final = 100
+"""The rate at which files are checked without a report."""
 _SPELLINGS: Final = (
     ("a", "A"),
     ("\N{LATIN SMALL LETTER E WITH ACUTE}", "e\N{COMBINING ACUTE ACCENT}"),
@@ -53,14 +55,13 @@ class WatchedCopy:
         self._doubts: set[str] = set()
         self._identity: tuple[int, int] | None = None
         self._tells_names_apart = False
-        self._turn = 0
+        self._turn, self._checked_s = 0, time.monotonic()
 
     def record_of(self, top: Path, manifests: Mapping[bytes, Manifest]) -> RecordedStamps:
-        """Return the stamps of the files at ``top``, from memory if they are still those of one of
-        its recorded ``manifests``."""
+        """Return the stamps of the files at ``top``, from memory if they are current.
+        ``manifests`` are its recorded versions."""
         record = self._record
-        version = None if record is None else record.version
-        if record is None or top != self._top or version is None or version.id not in manifests:
+        if record is None or top != self._top or not record.is_current(manifests):
             self.release([""])
             self._top, record = top, RecordedStamps(top, manifests)
             self._record = record
@@ -85,18 +86,24 @@ class WatchedCopy:
         if not (self._tells_names_apart and self._watch.sees_all):
             self.release([""])
             return None
-        self._look(top, record, version, self._region(version))
+        self._look(top, record, version, self._region(top, record, version))
         return {*self._doubts} if self._watch.sees_all else None
 
-    def _region(self, version: Manifest) -> Region:
+    def _region(self, top: Path, record: RecordedStamps, version: Manifest) -> Region:
         self._watch.catch_up()
         if (reported := self._watch.take()) is None or self._version is None:
+            self._checked_s = time.monotonic()
             return WHOLE
-        first = self._turn if self._turn < len(version.files) else 0
-        self._turn = first + IN_TURN
-        in_turn = map(path_of, version.files[first : self._turn])
-        changed = changed_paths(self._version, version)
-        return Region(self._doubts.union(reported, changed, in_turn))
+        unreported = (x for x in self._in_turn(version) if not _is_as_recorded(top, x, record))
+        return Region(
+            self._doubts.union(reported, changed_paths(self._version, version), unreported)
+        )
+
+    def _in_turn(self, version: Manifest) -> Iterator[str]:
+        files, first, now_s = version.files, self._turn, time.monotonic()
+        if count := min(int(FILES_PER_S * (now_s - self._checked_s)), len(files)):
+            self._turn, self._checked_s = (first + count) % len(files), now_s
+        return (files[number % len(files)].path for number in range(first, first + count))
 
     def _look(self, top: Path, record: RecordedStamps, version: Manifest, region: Region) -> None:
         def enters(directory: str) -> bool:
@@ -142,6 +149,12 @@ class WatchedCopy:
 
 def _is_worth_watching(version: Manifest) -> bool:
     return version.kind is Kind.TREE and len(version.files) >= FILES_MIN
+
+
+def _is_as_recorded(top: Path, path: str, record: RecordedStamps) -> bool:
+    with suppress(OSError, KeyError):
+        return record.files[path][0] == stamps_of(os.lstat(f"{top}/{path}"))
+    return False
 
 
 def _identity_of(top: Path) -> tuple[int, int] | None:

@@ -243,6 +243,12 @@ class HashCache:
         elif count:
             self.touch(top)
 
+    def stamps(self, top: str) -> bytes | None:
+        """Return what changes with each write or use of the map of ``top``, if there is one."""
+        with contextlib.suppress(OSError):
+            return stamps_of(self._place(top).lstat())
+        return None
+
     def touch(self, top: str) -> bool:
         """Mark the map of ``top`` as recently used, and return whether there is one."""
         with contextlib.suppress(OSError):

@@ -65,15 +65,24 @@ def test_measuring_one_case_replaces_only_its_rows(checkout: Path) -> None:
 def test_releases_and_cases_are_listed_only_if_they_mix(release, machine, has_column, has_list):
     rows = [Row("a", "b", "s", 1, 1, 1)]
     text = page.section(
-        {"swarm": Measured("1", "m", rows), "new": Measured(release, machine, rows)}
+        {"swarm": Measured("1", "m", rows), "turn": Measured(release, machine, rows)}
     )
     assert ("| release |" in text, "`swarm`" in text) == (has_column, has_list)
     assert "release 1 on m" in text.lower()
-    assert "## Fleets" in text and "## Other cases" in text and "## Trackers" not in text
+    assert "## Fleets" in text and "## Mirrors" not in text
 
 
 def test_every_case_has_one_heading() -> None:
-    assert sorted(name for names in page.GROUPS.values() for name in names) == sorted(CASES)
+    shown = [name for names in page.GROUPS.values() for name in names]
+    assert sorted([*shown, *page.FOR_TUNING]) == sorted(CASES)
+
+
+def test_the_first_table_is_short_and_from_one_release_with_wins_and_losses() -> None:
+    cases = published.load(ROOT)
+    rows = page.rows_of(cases)
+    assert len(rows) == sum(map(len, page.GLANCE.values())) <= 20
+    assert len({cases[name].release for name in page.GLANCE}) == 1
+    assert {row.ratio < 1 for row in rows} == {True, False}
 
 
 def test_one_copy_is_singular() -> None:

@@ -1,6 +1,7 @@
 """Offers the operations as methods of the client, with one module and class for each subject.
 
-* Names: :mod:`.names` reads them and lists their peers, and :mod:`.watch` follows their changes.
+* Names: :mod:`.names` reads them and lists their peers, and :mod:`.watch` follows their changes,
+  many at once through :mod:`.watch_feed`.
   :mod:`.publishing` publishes files, :mod:`.retention` handles versions and tags, and
   :mod:`.removing` removes them. :mod:`.writing` signs those writes, and :mod:`.conditions` prepares
   the ones that take a record or a condition.

@@ -228,6 +228,8 @@ class Watch(AsyncClosing):
         idle_until_s = self._clock() + self.idle_s
         while not self._told and not self._closed.is_set():
             if (idle_s := idle_until_s - self._clock()) <= 0:
+                if self._seated is not None:  # the feed may be silent because it is failing
+                    self._poll_unless_closed()
                 return
             if self._take_from_feed():
                 if not self._told:
@@ -255,8 +257,17 @@ class Watch(AsyncClosing):
             if pause_s and not self._told:
                 yield min(pause_s, idle_s)
 
+    def _poll_unless_closed(self) -> None:
+        try:
+            self._poll(0.0)
+        except LocalError:
+            if not self._closed.is_set():
+                raise
+
     def _take_seat(self) -> bool:
         """Take a seat in the feed, and return whether the next step should follow at once."""
+        if self._is_strict and self._deadline_s < 2 * QUIET_SILENCE_S:  # it would fail too late
+            return False
         if self._has_lost_seat:  # the feed may fail again at once
             self._has_lost_seat = False
             return False

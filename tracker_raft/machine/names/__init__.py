@@ -1,7 +1,8 @@
 """Stores names with their versions and tags. Pure.
 
 * :mod:`.registry` is the table of names. Read it first.
-* :mod:`.record` packs the versions and tags of one name into bytes.
+* :mod:`.record` packs the versions and tags of one name into bytes, and
+  :mod:`.written_records` keeps those that were written last unpacked.
 * :mod:`.search` lists names, and finds those of a content.
 * :mod:`.retention_policy` decides which versions stay. :mod:`.retention` has the reasons, and
   remembers the dropped versions. :mod:`.backed_up` remembers those of the last backup.

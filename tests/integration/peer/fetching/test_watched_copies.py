@@ -127,10 +127,9 @@ def test_a_write_through_a_link_elsewhere_is_found_in_its_turn(lab, monkeypatch)
     entries = followed(lab, {"top": "first"}, {"top": "second"})
     os.link(lab.copy / "b/four", lab.top / "elsewhere")
     (lab.top / "elsewhere").write_text("mine")
-    monkeypatch.setattr(watched_copy, "IN_TURN", 2)
-    for number in range(5):
-        lab.publish(entries := edited(entries, {"top": str(number)}), is_live=False)
-        lab.follow()
+    monkeypatch.setattr(watched_copy, "FILES_PER_S", 1e9)
+    lab.publish(entries := edited(entries, {"top": "third"}), is_live=False)
+    lab.follow()
     assert described(lab.copy) == entries | {"b/four.kept": "mine"}
 
 
@@ -142,6 +141,26 @@ def test_a_replaced_destination_is_compared_as_a_whole(lab):
     lab.publish(entries := edited(entries, {"top": "third"}), is_live=False)
     lab.follow()
     assert described(lab.copy) == entries
+
+
+def test_another_folder_in_the_place_of_a_live_copy_has_no_edits(lab):
+    for number in range(3):
+        lab.publish(edited(OLD, {"a/one": str(number)}))
+        lab.follow()
+    lab.copy.rename(lab.top / "away")
+    lab.copy.mkdir()
+    (lab.copy / "top").write_text("mine")
+    lab.publish(OLD)
+    lab.follow()
+    assert described(lab.copy) == OLD | {"top.kept": "mine"}
+
+
+def test_a_subscriber_learns_that_another_fetch_has_distrusted_the_stamps(lab):
+    followed(lab, {"top": "first"}, {"top": "second"})
+    (written := WrittenVersions(lab.copy, "lab")).load()
+    assert lab.watched.record_of(lab.copy, written.manifests).is_reliable
+    Inventory(lab.copy, manifests=written.manifests, verify=True)
+    assert not lab.watched.record_of(lab.copy, written.manifests).is_reliable
 
 
 def test_another_process_knows_each_file_from_the_small_records(lab):

@@ -9,6 +9,7 @@ from contextlib import contextmanager
 import pytest
 
 from peer import Peer
+from peer.files.deliveries import watched_copy
 from peer.files.deliveries.stamps import are_reliable
 from peer.following import intact_pieces, versions
 from peer.sharing import change_finder, settling, tree
@@ -54,6 +55,7 @@ def test_an_edit_takes_no_step_and_writes_no_record_for_each_file(
     # These checks take a fixed share of the time, with or without an edit.
     monkeypatch.setattr(change_finder, "NOTIFIED", (math.inf, 0))
     monkeypatch.setattr(versions, "DELETED_S", (3600.0, 0))
+    monkeypatch.setattr(watched_copy, "FILES_PER_S", 0)
     monkeypatch.setattr(tree.Tree, "sample", lambda *_: [])
     monkeypatch.setattr(intact_pieces.IntactPieces, "sample", lambda _: None)
     source, copy, chance = tmp_path / "source", tmp_path / "copy", random.Random(1)

@@ -109,7 +109,7 @@ def test_a_close_or_an_outage_ends_the_wait(tracker_cluster, client):
     with ThreadPoolExecutor(3) as threads:
         watches = [client.watch("a"), client.watch("b", deadline_s=1), client.watch("c")]
         closed, strict, lasting = (threads.submit(list, one) for one in watches)
-        wait_seated(*watches)
+        wait_seated(watches[0], watches[2])
         watches[0].close()
         assert closed.result(LIMIT_S) == []
         tracker_cluster.kill("n1")
@@ -118,3 +118,36 @@ def test_a_close_or_an_outage_ends_the_wait(tracker_cluster, client):
         client.close()
         with pytest.raises(LocalError):
             lasting.result(LIMIT_S)
+
+
+@pytest.mark.tracker_cluster(nodes=1, fresh=True)
+def test_watches_that_are_opened_together_outlast_an_outage(tracker_cluster, client, caplog):
+    async def main():
+        async with AsyncTrackerClient(tracker_cluster, deadline_s=LIMIT_S) as twin:
+            watches = await asyncio.gather(*(twin.watch("w") for _ in range(40)))
+            for watch in watches:
+                watch._deadline_s = 0.2
+            waits = asyncio.gather(*map(anext, watches))
+            await asyncio.to_thread(wait_seated, *watches)
+            await asyncio.to_thread(tracker_cluster.kill, "n1")
+
+            def all_have_met_it():
+                return waits.done() or caplog.text.count("until they are back") >= len(watches)
+
+            await asyncio.to_thread(wait_until, all_have_met_it, "each watch has failed once")
+            await asyncio.to_thread(tracker_cluster.restart, "n1")
+            await asyncio.to_thread(publish, client, "w")
+            assert {change.file.name for change in await waits} == {"w"}
+
+    asyncio.run(main())
+
+
+@pytest.mark.tracker_cluster(nodes=1, fresh=True)
+def test_an_outage_does_not_pass_for_a_time_without_changes(tracker_cluster, client, monkeypatch):
+    monkeypatch.setattr(module, "FEED_DEADLINE_S", LIMIT_S)
+    with client.watch("a", idle_s=0.1) as watch:
+        wait_until(lambda: [*watch] or watch._seated, "it has a seat")
+        watch._deadline_s = 0.2
+        tracker_cluster.kill("n1")
+        with pytest.raises(Unavailable):
+            list(watch)
