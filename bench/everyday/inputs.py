@@ -78,7 +78,7 @@ def published(top: Path, factor: float) -> Iterator[None]:
     for name, sizes in folders.items():
         _write(top / name, sizes)
     with Peer(agent=False) as peer:
-        _publish_names(peer.client, factor)  # type: ignore[arg-type]
+        _publish_names(peer.client, factor)
         for name in "wide", "deep", "large":
             peer.share(top / name, f"folders/{name}")
         peer.share_each(top / "single", "single/")

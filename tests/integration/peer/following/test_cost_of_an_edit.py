@@ -7,12 +7,15 @@ from collections import Counter
 from contextlib import contextmanager
 
 import pytest
+from waiting import wait_until
 
 from peer import Peer
 from peer.files.deliveries import watched_copy
 from peer.files.deliveries.stamps import are_reliable
 from peer.following import intact_pieces, versions
 from peer.sharing import change_finder, settling, tree
+from peer.tasks import path_events
+from peer.transfer.delta import receiving
 
 FILES = 4000
 pytestmark = [pytest.mark.full, pytest.mark.tracker_cluster(nodes=1, fresh=True)]
@@ -58,6 +61,14 @@ def test_an_edit_takes_no_step_and_writes_no_record_for_each_file(
     monkeypatch.setattr(watched_copy, "FILES_PER_S", 0)
     monkeypatch.setattr(tree.Tree, "sample", lambda *_: [])
     monkeypatch.setattr(intact_pieces.IntactPieces, "sample", lambda _: None)
+    # A delta searches a multiple of its own bytes, which are all of these tiny files.
+    monkeypatch.setattr(receiving.DeltaReceiver, "_grow", lambda *_: None)
+    # After any mount, also by another test, everything is listed again.
+    monkeypatch.setattr(path_events, "MOUNTS", str(tmp_path / "no mounts"))
+    served, turn_to = set(), intact_pieces.IntactPieces.turn_to
+    monkeypatch.setattr(
+        intact_pieces.IntactPieces, "turn_to", lambda x, new: (turn_to(x, new), served.add(new.id))
+    )
     source, copy, chance = tmp_path / "source", tmp_path / "copy", random.Random(1)
     for number in range(FILES):
         (folder := source / f"d{number % directories}").mkdir(parents=True, exist_ok=True)
@@ -86,7 +97,8 @@ def test_an_edit_takes_no_step_and_writes_no_record_for_each_file(
                 else:
                     (tmp_path / "draft").write_bytes(data)
                     (tmp_path / "draft").replace(source / path)
-                next(following)
+                content = next(following).content
+                wait_until(lambda x=content: how == "watch" or x in served, "the copy is served")
             assert ((copy / path).read_bytes() if (copy / path).exists() else None) == data
             if number:
                 many = {x.co_qualname: n for x, n in steps.items() if "/peer/" in x.co_filename}
