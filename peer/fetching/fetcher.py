@@ -230,9 +230,7 @@ class Fetcher:
         if (relay := wanted.options.relay) is not None:
             fetched = relay.spent.added_to(fetched)
             relay.end(keeps_partial=bool(fetched.missing))
-        is_live = wanted.follows and wanted.record is not None and wanted.record.is_live
-        seeds = wanted.seed and not is_live  # the subscriber serves that, and outlasts edits
-        seeding = self.seeds.serve(files, wanted) if seeds and files is not None else None
+        seeding = self.seeds.serve(files, wanted) if _seeds(wanted) and files is not None else None
         self.sources.counters.found(already_there=fetched.already_there)
         fetched = replace(
             fetched, record=wanted.record, binding_age_s=found.age_s, tag_version=found.tag_version
@@ -287,7 +285,7 @@ class Fetcher:
             else:
                 if live and updating and not request.follows and live.room.has_gained():
                     continue
-                store = transfer.store if request.seed else None
+                store = transfer.store if _seeds(request) else None
                 # Without the files that are elsewhere on this machine, there is nothing to serve.
                 return store.scanned() if store and store.selected.whole else None, fetched
 
@@ -359,3 +357,9 @@ class Fetcher:
             return self.sources.local.path(wanted, self.sources.timeout_s(request)), found
 
         return self._moving_on(request, found, attempt)
+
+
+def _seeds(request: ResolvedRequest) -> bool:
+    """A subscriber serves a live version itself, in a way that outlasts edits."""
+    is_live = request.follows and request.record is not None and request.record.is_live
+    return request.seed and not is_live

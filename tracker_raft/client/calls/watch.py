@@ -236,6 +236,9 @@ class Watch(AsyncClosing):
                     yield min(SEATED_S, idle_s)
                 continue
             pause_s = self._pause_s()
+            may_sit = pause_s and self._seated is None and not self._has_lost_seat
+            if may_sit and self._among.feed.is_running and self._take_seat():
+                continue
             try:
                 with reporting_outages() if self._lasts and self._has_answer else nullcontext():
                     self._poll(0.0 if pause_s else idle_s)

@@ -72,9 +72,13 @@ class Feed:
         self._lengths = Counter[int]()
         self._threads = WeakSet[threading.Thread]()
 
+    @property
+    def is_running(self) -> bool:
+        return self._source is not None
+
     def seat(self, prefix: str, place: Place) -> Seat:
-        """Return a seat for a watch that has read all changes before ``place``. Raises
-        :class:`LocalError` if the client is closed."""
+        """Return a seat for a watch that has read all changes before ``place``. A feed that does
+        not run begins there. Raises :class:`LocalError` if the client is closed."""
         with self._lock:
             if self._source is None:
                 self._poll_for(prefix, place)

@@ -543,12 +543,14 @@ class Registry(StatePart):
         says that retention is the cause."""
         before = history.kept
         kept = self._rules.replaced(name, before, after) if self._has_rules(after) else after
-        numbers = numbers_of(after)
-        gone, new = without(before, numbers), without(after, numbers_of(before))
+        gone, new = list[Version](), after[len(before) :]
+        if after[: len(before)] != before:
+            gone, new = without(before, numbers_of(after)), without(after, numbers_of(before))
         if after:
             tags = history.tags
             if gone:
-                tags = tuple(compress(tags, map(numbers.__contains__, map(itemgetter(1), tags))))
+                stay = map(numbers_of(after).__contains__, map(itemgetter(1), tags))
+                tags = tuple(compress(tags, stay))
             left = VersionHistory(highest, kept, tags, history.pointers, history.keep)
             if pointer or history.pointers:
                 if after[-1].version == before[-1].version:

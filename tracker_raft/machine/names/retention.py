@@ -47,7 +47,8 @@ def unretained(history: VersionHistory, newest: int) -> list[Version]:
     """Return the versions that have no reason to stay unless they are in use."""
     if (first := len(history.kept) - newest) <= 0:
         return []
-    return without(history.kept[:first], set(map(itemgetter(1), history.tags)))
+    old, tagged = history.kept[:first], set(map(itemgetter(1), history.tags))
+    return [] if tagged.issuperset(map(itemgetter(0), old)) else without(old, tagged)
 
 
 class DroppedContents:

@@ -7,7 +7,6 @@ from collections import Counter
 from contextlib import contextmanager
 
 import pytest
-from waiting import wait_until
 
 from peer import Peer
 from peer.files.deliveries import watched_copy
@@ -65,10 +64,6 @@ def test_an_edit_takes_no_step_and_writes_no_record_for_each_file(
     monkeypatch.setattr(receiving.DeltaReceiver, "_grow", lambda *_: None)
     # After any mount, also by another test, everything is listed again.
     monkeypatch.setattr(path_events, "MOUNTS", str(tmp_path / "no mounts"))
-    served, turn_to = set(), intact_pieces.IntactPieces.turn_to
-    monkeypatch.setattr(
-        intact_pieces.IntactPieces, "turn_to", lambda x, new: (turn_to(x, new), served.add(new.id))
-    )
     source, copy, chance = tmp_path / "source", tmp_path / "copy", random.Random(1)
     for number in range(FILES):
         (folder := source / f"d{number % directories}").mkdir(parents=True, exist_ok=True)
@@ -86,7 +81,7 @@ def test_an_edit_takes_no_step_and_writes_no_record_for_each_file(
         Peer(tracker_cluster, agent=False) as ann,
         Peer(tracker_cluster, agent=False) as bob,
         ann.share(source, "m", **{how: True}),
-        bob.follow("m", copy) as following,
+        bob.follow("m", copy, seed=how == "live") as following,
     ):
         next(following)
         for number, (path, data) in enumerate(edits.items()):
@@ -97,8 +92,7 @@ def test_an_edit_takes_no_step_and_writes_no_record_for_each_file(
                 else:
                     (tmp_path / "draft").write_bytes(data)
                     (tmp_path / "draft").replace(source / path)
-                content = next(following).content
-                wait_until(lambda x=content: how == "watch" or x in served, "the copy is served")
+                next(following)
             assert ((copy / path).read_bytes() if (copy / path).exists() else None) == data
             if number:
                 many = {x.co_qualname: n for x, n in steps.items() if "/peer/" in x.co_filename}
