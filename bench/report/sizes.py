@@ -7,6 +7,7 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from pathlib import Path
+from subprocess import PIPE, STDOUT
 
 from bench.everyday import inputs
 from bench.everyday.command import METER, Stage, cluster_in
@@ -57,7 +58,9 @@ def wide_memory(folder: Path, scale: Scale) -> Iterator[Figure]:
     small_files(count).write(source)
     with (
         cluster_in(folder),
-        subprocess.Popen([COMMAND, "share", source], stdout=subprocess.PIPE, text=True) as share,
+        subprocess.Popen(
+            [COMMAND, "share", source], stdout=PIPE, stderr=STDOUT, text=True
+        ) as share,
     ):
         try:
             if not any(line.startswith("serving") for line in share.stdout or ()):

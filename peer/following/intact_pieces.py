@@ -82,7 +82,7 @@ class IntactPieces:
             self._begin(manifest)
         self.look()
         sizes = (size_in(self._stamps[path] or b"") + OPENING_BYTES for path in self._due)
-        if sum(sizes) > len(self.content.encoded):  # else hashing is cheaper than the record
+        if sum(sizes) > OPENING_BYTES * len(manifest.files):  # else hashing beats the record
             self._take_recorded()
 
     def _begin(self, manifest: Manifest) -> None:
