@@ -196,7 +196,7 @@ async def test_a_cancelled_share_stops_hashing(cluster, tmp_path, monkeypatch, c
 async def test_cancelling_ends_the_pause_of_a_wait_for_copies(cluster, model, monkeypatch):
     async with async_client(cluster) as client, async_peer(client) as one:
         shared = await one.share(model, "m")
-        pauses = calls_of(monkeypatch, asyncio, "sleep")
+        pauses = calls_of(monkeypatch, asyncio, "timeout")
         await cancelled_when(
             lambda: any(running_calls.PAUSE_S in arguments for arguments in pauses),
             one.wait_for_copies(shared.content, 1, poll_s="1h"),

@@ -81,7 +81,7 @@ def test_kept_entries_keep_their_piece_size(live, docs, monkeypatch):
 def test_without_the_last_manifest_only_replace_leaves_an_entry_out(
     live, docs, monkeypatch, caplog, fault
 ):
-    def full(*_):
+    def full(*_, **__):
         raise OSError(28, "No space left on device")
 
     with monkeypatch.context() as patch:
@@ -101,7 +101,7 @@ def test_without_the_last_manifest_only_replace_leaves_an_entry_out(
 def test_the_record_is_written_once_the_disk_has_room_again(
     live, docs, monkeypatch, is_full_at_first, retry
 ):
-    def full(*_):
+    def full(*_, **__):
         raise OSError(28, "No space left on device")
 
     if not is_full_at_first:
@@ -146,9 +146,9 @@ def test_a_single_restless_file_needs_an_earlier_version(live, docs):
 
 
 def test_an_edit_writes_little_into_the_record(live, docs, monkeypatch):
-    def counted(path, data):
+    def counted(path, data, **options):
         sizes.append(len(data))
-        write_whole(path, data)
+        write_whole(path, data, **options)
 
     for number in range(300):
         (docs / str(number)).write_text("x")

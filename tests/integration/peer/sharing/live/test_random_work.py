@@ -55,11 +55,11 @@ class Work:
         monkeypatch.setattr(beginning, "piece_bytes_for", lambda _: PIECE)
 
     def on_disk(self, write):
-        def writing(*arguments):
+        def writing(*arguments, **options):
             if self.is_disk_full:
                 self.has_lost_record = True
                 raise OSError(28, "No space left on device")
-            write(*arguments)
+            write(*arguments, **options)
 
         return writing
 
