@@ -39,7 +39,7 @@ def path_of(number: int) -> str:
 
 
 def content_of(text: object) -> dict[str, Any]:
-    """Return the arguments that publish a content which nobody serves."""
+    """Return the arguments of ``publish`` for made-up content that no peer serves."""
     content = hashlib.sha256(repr(text).encode()).digest()
     return {"content": content, "size": 1000, "manifest_bytes": 120, "piece_bytes": 2**19}
 

@@ -38,6 +38,7 @@ class Splice[T]:
     def __init__(
         self, old: Sequence[T], changes: Mapping[str, T | None], key: Callable[[T], str]
     ) -> None:
+        self._old = old
         self._parts: list[slice | T] = []
         done = 0
         for path in sorted(changes):  # the order of code points is the order of their UTF-8 bytes
@@ -58,12 +59,16 @@ class Splice[T]:
             result += values[part] if isinstance(part, slice) else [value_of(part)]
         return result
 
+    def entries(self) -> tuple[T, ...]:
+        """Return the entries of the result."""
+        return tuple(self.of(self._old, lambda entry: entry))
+
 
 def spliced[T](
     old: Sequence[T], changes: Mapping[str, T | None], key: Callable[[T], str]
 ) -> tuple[T, ...]:
     """Return the entries of a :class:`Splice`."""
-    return tuple(Splice(old, changes, key).of(old, lambda entry: entry))
+    return Splice(old, changes, key).entries()
 
 
 def edited(
@@ -81,7 +86,7 @@ def edited(
     """
     changed = {_checked(old, entry.path): entry for entry in files}
     splice = Splice[FileEntry](old.files, {**dict.fromkeys(removed), **changed}, path_of)
-    all_files = tuple(splice.of(old.files, lambda entry: entry))
+    all_files = splice.entries()
     new_paths = [path for path in changed if old.number_of(path) is None]
     all_directories, all_links = old.directories, old.links
     if directories is not None and (given := tuple(directories)) != old.directories:

@@ -122,8 +122,7 @@ class _Work[T]:
         def work() -> None:
             forks.watch_thread()
             self._run_here()
-            with suppress(RuntimeError):  # the loop is closed
-                loop.call_soon_threadsafe(ended.set)
+            _set_soon(loop, ended)
 
         context = contextvars.copy_context()
         thread = threading.Thread(target=context.run, args=(work,), name="awaited", daemon=True)

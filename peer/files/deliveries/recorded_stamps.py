@@ -78,8 +78,8 @@ class RecordedStamps:
         return None if self._cache is None else self._cache.stamps(self._key)
 
     def is_current(self, manifests: Mapping[bytes, Manifest]) -> bool:
-        """Return whether this is about one of ``manifests``, and no other fetch has written the
-        record anew."""
+        """Return whether this is about one of ``manifests``, and no other fetch has rewritten
+        the record."""
         is_listed = self.version is not None and self.version.id in manifests
         return is_listed and self._state == self._state_now()
 

@@ -326,8 +326,9 @@ def from_environment() -> HashCache | None:
 
 def _encode(top: str, packed_map: Iterable[Buffer]) -> bytes:
     packer, digest = msgpack.Packer(), hashlib.sha256()
-    body = packer.pack_map_header(2), *map(packer.pack, ("top", os.fsencode(top), "files"))
-    for part in (body := (*body, *packed_map)):
+    start = map(packer.pack, ("top", os.fsencode(top), "files"))
+    body = packer.pack_map_header(2), *start, *packed_map
+    for part in body:
         digest.update(part)
     return b"".join((HEADER, digest.digest(), *body))
 
