@@ -59,5 +59,6 @@ def for_subscriber() -> None:
         import peer.origins.s3
         import peer.origins.spool
         import peer.reading.file_object
+        import peer.support.scratch
         import tracker_raft.fleet.client.verdict.tally
         import tracker_raft.origins.reading_client

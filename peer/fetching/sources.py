@@ -15,7 +15,6 @@ from peer.fetching.interfaces import HostRecords, HostSource, Origins, Transfer
 from peer.files.source.shared_files import SharedFiles
 from peer.limits import PeerLimits
 from peer.support.counters import FetchCounters
-from peer.support.scratch import scratch_directory
 from peer.trackers import Trackers
 from peer.transfer.announce.listen_address import local_address
 from peer.transfer.announce.service import SharingService
@@ -34,6 +33,7 @@ from tracker_raft.errors import BadRequest, P2PError, Unavailable
 from tracker_raft.protocol.fields import LABEL_BYTES_MAX
 from tracker_raft.protocol.records import PeerRecord
 from tracker_raft.settings import Settings
+from tracker_raft.support.system.late_imports import LATE_IMPORT
 
 WHOLE_BYTES_MAX = 8 * 1024
 """The difference from a smaller manifest would not pay for a question to the trackers."""
@@ -98,6 +98,9 @@ class Sources(Struct, frozen=True):
         """Return the manifest of the request's content, from the store or else from peers."""
         if (stored := self.local.manifest(request.content)) is not None:
             return stored
+        with LATE_IMPORT:
+            from peer.support.scratch import scratch_directory
+
         options = replace(request.options, only_manifest=True)
         with scratch_directory() as place:
             listing = replace(request, options=options, destination=Path(place, "content"))

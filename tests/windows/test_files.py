@@ -6,6 +6,7 @@ import os
 import stat
 import sys
 import threading
+from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import contextmanager
 from types import SimpleNamespace
 
@@ -14,11 +15,12 @@ import pytest
 from peer.files.destination import is_directory
 from peer.files.removal import remove
 from peer.files.source.hash_cache import stamps_of
+from peer.files.source.scanned import SourceFile
 from tracker_raft.errors import LocalError
 from tracker_raft.raft.startup.data_directory import owned
 from tracker_raft.support.system import forks, locks, own_files
 from tracker_raft.support.system.native import files, privacy, stamps
-from tracker_raft.support.system.native.windows import api, descriptors, renames
+from tracker_raft.support.system.native.windows import api, descriptors, oplocks, renames
 from tracker_raft.support.system.native.windows import files as windows_files
 
 LOCK = """import os, sys
@@ -56,6 +58,52 @@ def test_bytes_stay_bytes_at_their_offsets(tmp_path):
         files.sync(fd)
         assert os.read(fd, 9) == b"ab\0"
     files.sync_directory(tmp_path)
+
+
+def test_a_read_that_gives_way_asks_for_an_oplock_before_anything_else(tmp_path, monkeypatch):
+    (path := tmp_path / "file").write_bytes(b"abc")
+    calls, create = [], api._create_file
+
+    def created(*arguments):
+        calls.append(arguments[5] & (oplocks.OVERLAPPED | oplocks.FROM_THE_START))
+        if len(calls) == 1:
+            raise ctypes.WinError(802)  # ERROR_CANNOT_BREAK_OPLOCK
+        return create(*arguments)
+
+    def granted(handle, code, asked, size, *rest):
+        calls.append((code, asked[:size].hex()))
+        raise ctypes.WinError(api.IO_PENDING)
+
+    monkeypatch.setattr(api, "_create_file", created)
+    monkeypatch.setattr(api, "control", granted)
+    monkeypatch.setattr(api, "_reparse_tag", lambda fd: calls.append("used"))
+    monkeypatch.setattr(api, "is_link", lambda fd: False)
+    with opened(path, SourceFile(str(path), 3, None).flags) as fd:
+        assert calls == [0x40040000, 0x40000000, (0x90240, "01000c000300000001000000"), "used"]
+        assert [files.read_at(fd, 9, at) for at in (1, 3)] == [b"bc", b""]
+
+
+@pytest.mark.parametrize("save", ["alone", "over it", "its directory"])
+def test_a_save_waits_for_our_read_and_succeeds(tmp_path, save):
+    (path := tmp_path / "in/file").parent.mkdir()
+    path.write_bytes(b"old")
+    (new := tmp_path / "new").write_bytes(b"new")
+    with api.closing(api.opened(new, api.READ, follows=True, flags=oplocks.OVERLAPPED)) as handle:
+        if not oplocks.request(handle):
+            pytest.skip("Wine and network drives grant no oplocks")
+    saves = {
+        "alone": lambda: api.close_handle(
+            api._create_file(str(path), api.WRITE, 0, None, 3, 0, None)
+        ),
+        "over it": lambda: new.replace(path),
+        "its directory": lambda: path.parent.rename(tmp_path / "renamed"),
+    }
+    with ThreadPoolExecutor() as pool:
+        with opened(path, os.O_RDONLY | files.GIVES_WAY) as fd:
+            saved = pool.submit(saves[save])
+            assert not wait([saved], 0.3).done
+            assert files.read_at(fd, 9, 0) == b"old"
+        assert saved.exception() is None
 
 
 @pytest.mark.parametrize(

@@ -8,7 +8,7 @@ import socket
 import stat
 import threading
 import time
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 import pytest
@@ -17,6 +17,8 @@ from peer import Peer
 from peer.content.manifest import FileEntry, Kind, Manifest, Symlink
 from peer.files.source.scan import scan
 from peer.files.source.scanned import Scanned, SourceFile
+from peer.files.source.shared_files import SharedFiles
+from peer.support.throttle import Throttle
 from peer.transfer.announce.publishing import publish_one
 from peer.transfer.download.errors import Cancelled
 from tracker_raft import TrackerNode
@@ -230,6 +232,27 @@ def test_a_served_file_can_be_saved_as_editors_do(ann, bob, node, name, tmp_path
             other.fetch(name, top.with_suffix(".copy"))
         written(top, {"saved": b"new"}).joinpath("saved").replace(top / "sub/large")
         (top / "sub").rename(top / "renamed")
+
+
+def test_no_file_is_open_while_a_slow_peer_gets_it(node, bob, name, tmp_path, monkeypatch):
+    folder, real_open = written(tmp_path / "one", FIRST), SharedFiles.open
+    readers, waited_with_a_file = set(), []
+
+    @contextmanager
+    def noted(self, file):
+        with real_open(self, file) as fd:
+            readers.add(threading.get_ident())
+            yield fd
+            readers.discard(threading.get_ident())
+
+    monkeypatch.setattr(SharedFiles, "open", noted)
+    monkeypatch.setattr(
+        Throttle, "wait", lambda *_: waited_with_a_file.append(threading.get_ident() in readers)
+    )
+    with Peer(node, up_bytes_s="1M") as slow:
+        slow.share(folder, name)
+        bob.fetch(name, tmp_path / "copy")
+    assert set(waited_with_a_file) == {False}
 
 
 def test_a_scanner_that_opens_each_new_file_stops_nothing(ann, bob, name, tmp_path, monkeypatch):

@@ -12,7 +12,7 @@ from typing import Final
 from peer.content.manifest import Manifest
 from peer.content.paths import numbers_of
 from peer.files.deliveries.inventory import Inventory
-from peer.files.deliveries.stamps import file_clock_after, file_clock_ns
+from peer.files.deliveries.stamps import file_clock_after
 from peer.files.source.hash_cache import change_time_in, size_in, stamps_of
 from tracker_raft.support.system.native import files as fs
 from tracker_raft.support.system.native import stamps as stats
@@ -48,7 +48,7 @@ class Arrivals:
 
     def before_move(self, *, is_update: bool) -> None:
         """Let the kernel's clock pass the last write, so that any later write will show."""
-        now_ns = file_clock_ns()
+        now_ns = stats.file_clock_ns()
         young = [one for one in self._stamps.values() if change_time_in(one) >= now_ns]
         pays = is_update or sum(map(size_in, young)) > YOUNG_BYTES_MAX
         if young and pays and self._inventory.is_reliable:

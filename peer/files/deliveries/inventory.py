@@ -28,7 +28,7 @@ from peer.content.paths import numbers_of
 from peer.content.pieces import HASH_BYTES
 from peer.files.deliveries.recorded_stamps import Known, RecordedStamps
 from peer.files.deliveries.region import WHOLE, Region
-from peer.files.deliveries.stamps import are_reliable, file_clock_ns, mount_of, show_writes
+from peer.files.deliveries.stamps import are_reliable, mount_of, show_writes
 from peer.files.deliveries.survey import Survey
 from peer.files.deliveries.syncing import sync_all
 from peer.files.deliveries.watched_copy import WatchedCopy
@@ -256,7 +256,7 @@ class Inventory:
     def scan(self, piece_bytes: int | None, progress: HashProgress) -> Scanned:
         """Scan the destination as :func:`~peer.files.source.scan.scan` does, but read no known
         file."""
-        from_ns, spared = file_clock_ns(), set[str]()
+        from_ns, spared = stats.file_clock_ns(), set[str]()
 
         def known(path: str, stamps: bytes, piece_bytes: int) -> bytes | None:
             if (hashes := self.hashes(path, stamps, piece_bytes)) is not None:
@@ -281,7 +281,11 @@ class Inventory:
         changed. ``also`` gets each piece that is no hole. An unreadable piece matches nothing."""
         if not files:
             return {}
-        from_ns, hashes, entries = file_clock_ns(), dict[str, bytearray](), dict[str, FileEntry]()
+        from_ns, hashes, entries = (
+            stats.file_clock_ns(),
+            dict[str, bytearray](),
+            dict[str, FileEntry](),
+        )
 
         def note(piece: PossiblePiece, digest: bytes) -> None:
             at = piece.offset // piece_bytes * HASH_BYTES

@@ -48,21 +48,16 @@ def mount_of(top: Path) -> bytes | None:
     return None if boot is None or mount is None else b"%s %d" % (boot, mount)
 
 
-def file_clock_ns() -> int:
-    """Return a time that no later write to a local file precedes."""
-    return stats.file_clock_ns()
-
-
 def file_clock_after(time_ns: int) -> int:
-    """Wait a few milliseconds for :func:`file_clock_ns` to pass ``time_ns``, and return it."""
+    """Wait a few milliseconds for the clock of files to pass ``time_ns``, and return it."""
     for _ in range(_WAITS_MAX):
-        if (now_ns := file_clock_ns()) > time_ns:
+        if (now_ns := stats.file_clock_ns()) > time_ns:
             break
         time.sleep(_WAIT_S)
     return now_ns
 
 
 def show_writes(stamps: bytes, from_ns: int) -> bool:
-    """Return whether each write changes ``stamps`` once :func:`file_clock_ns` is ``from_ns``."""
+    """Return whether each write changes ``stamps`` once the clock of files is ``from_ns``."""
     changed_ns = change_time_in(stamps)
     return changed_ns < from_ns and changed_ns % COARSE_NS != 0

@@ -13,7 +13,7 @@ def head_of(place: str, size: int) -> bytes:
     """Return up to ``size`` bytes from the start of a file, and none if it is no readable file.
     Raises :class:`OSError` if another try may give other bytes."""
     try:
-        fd = fs.open(place, os.O_RDONLY | fs.NO_WAIT)
+        fd = fs.open(place, os.O_RDONLY | fs.NO_WAIT | fs.GIVES_WAY)
         try:
             return fs.read_at(fd, size, 0)
         finally:

@@ -49,7 +49,7 @@ class SourceFile:
     def flags(self) -> int:
         """The flags that open the file. A link or pipe that has replaced it is neither
         followed nor waited for."""
-        flags = os.O_RDONLY | fs.NO_WAIT
+        flags = os.O_RDONLY | fs.NO_WAIT | fs.GIVES_WAY
         return flags if self.linked else flags | fs.NO_FOLLOW
 
     def check(self, found: os.stat_result) -> None:

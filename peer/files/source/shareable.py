@@ -36,7 +36,7 @@ def check_empty(source: ShareableFile) -> None:
     except PermissionError:
         return  # an unreadable file without bytes does no harm
     try:
-        empty = not os.read(fd, 1)
+        empty = not fs.read_at(fd, 1, 0)
     except OSError:
         empty = False  # for example a file that may get data later
     finally:

@@ -64,6 +64,7 @@ from tracker_raft.protocol.operation import Operation
 from tracker_raft.protocol.records import PeerRecord
 from tracker_raft.support.net.tcp import TLS_FIRST_BYTE, TLS_REFUSAL
 from tracker_raft.support.system import real_time as time
+from tracker_raft.support.system.native.files import MAY_KEEP_OPEN
 
 if TYPE_CHECKING:
     from peer.transfer.upload.interfaces import UploadHost
@@ -765,7 +766,7 @@ class UploadConnection:
             content.read(span, piece := memoryview(bytearray(span.length)))
             self.bytes_sent += span.length
             self._throttled(piece)
-        elif isinstance(content, LosingFiles):
+        elif isinstance(content, LosingFiles) or not MAY_KEEP_OPEN:
             if len(self._piece) < span.length:
                 self._piece = file_buffer(content.manifest.piece_bytes)
             content.read(span, piece := self._piece[: span.length])

@@ -12,13 +12,14 @@ from store_driver import PIECE
 from waiting import wait_until
 
 from peer.files.deliveries.inventory import Inventory
-from peer.files.deliveries.stamps import file_clock_after, file_clock_ns
+from peer.files.deliveries.stamps import file_clock_after
 from peer.files.open_files import OpenFiles
 from peer.files.source.scan import scan
 from peer.following import intact_pieces
 from peer.following.intact_pieces import IntactPieces
 from peer.tasks import path_events
 from tracker_raft.errors import Unavailable
+from tracker_raft.support.system.native import stamps as stats
 
 
 @pytest.fixture
@@ -216,7 +217,7 @@ def test_the_announced_pieces_become_the_right_ones(files, top, seed, is_watched
 
     for step in range(60):
         if not is_watched:  # only the times show a write then
-            file_clock_after(file_clock_ns() + 5_000_000)
+            file_clock_after(stats.file_clock_ns() + 5_000_000)
         if rng.random() < 0.2:
             entries[rng.choice(paths)] = rng.choice([f"t{step}", LARGE[step:]])
             entries.pop(rng.choice(paths), None)

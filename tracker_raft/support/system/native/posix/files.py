@@ -33,6 +33,7 @@ from tracker_raft.support.system.native.posix import libc
 
 __all__ = [
     "DIRECTORY",
+    "GIVES_WAY",
     "MAY_KEEP_OPEN",
     "NO_FOLLOW",
     "NO_WAIT",
@@ -80,6 +81,10 @@ NO_FOLLOW = os.O_NOFOLLOW
 NO_WAIT = os.O_NONBLOCK | os.O_NOCTTY
 """The flag with which neither a pipe nor a terminal acts on the process that opens it."""
 DIRECTORY = os.O_DIRECTORY
+GIVES_WAY = 0
+"""The flag for reading a file in which the user works. A program that the open file would hinder
+waits until it is closed. Use :func:`read_at` or :func:`read_into`, and close it without waiting for
+anything else."""
 MAY_KEEP_OPEN = True
 """Whether a file may stay open while it is not used, because that hinders no other program."""
 _DESCRIPTORS = Path("/proc/self/fd")

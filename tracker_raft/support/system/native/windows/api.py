@@ -29,7 +29,7 @@ advapi32 = ctypes.WinDLL("advapi32", use_last_error=True)
 READ, WRITE, DELETE, READ_CONTROL = 0x80000000, 0x40000000, 0x10000, 0x20000
 READ_ATTRIBUTES, WRITE_ATTRIBUTES = 0x80, 0x100
 CREATE_NEW, OPEN_EXISTING, OPEN_ALWAYS = 1, 3, 4
-ACCESS_DENIED, SHARING_VIOLATION, LOCK_VIOLATION = 5, 32, 33
+ACCESS_DENIED, SHARING_VIOLATION, LOCK_VIOLATION, IO_PENDING = 5, 32, 33, 997
 SHARE_ALL = 7
 EPOCH_NS = 11_644_473_600 * 10**9
 """The start of 1970 on the clock of Windows."""
@@ -46,6 +46,12 @@ class Overlapped(ctypes.Structure):
     _fields_ = (("internal", POINTER * 2), ("offset", ctypes.c_uint64), ("event", HANDLE))
 
 
+def unchecked(function: Any, result: Any, *parameters: Any) -> Any:
+    """Return a function of the API whose failure is an answer like any other."""
+    function.restype, function.argtypes = result, parameters
+    return function
+
+
 def declared(function: Any, result: Any, *parameters: Any) -> Callable[..., Any]:
     """Return a function of the API that raises :class:`OSError` when it fails."""
 
@@ -54,7 +60,7 @@ def declared(function: Any, result: Any, *parameters: Any) -> Callable[..., Any]
             raise ctypes.WinError(ctypes.get_last_error())
         return answer
 
-    function.restype, function.argtypes, function.errcheck = result, parameters, checked
+    unchecked(function, result, *parameters).errcheck = checked
     return function  # type: ignore[no-any-return]
 
 
@@ -64,6 +70,9 @@ get_information = declared(
 )
 set_information = declared(
     kernel32.SetFileInformationByHandle, BOOL, HANDLE, ctypes.c_int, POINTER, DWORD
+)
+control = declared(
+    kernel32.DeviceIoControl, BOOL, HANDLE, DWORD, *[POINTER, DWORD] * 2, POINTER, POINTER
 )
 _create_file = declared(
     kernel32.CreateFileW, HANDLE, TEXT, DWORD, DWORD, POINTER, DWORD, DWORD, HANDLE
@@ -99,15 +108,22 @@ def opened(
     creation: int = OPEN_EXISTING,
     security: object = None,
     dir_fd: int | None = None,
+    flags: int = 0,
+    at_first: Callable[[int], object] = int,
 ) -> int:
     """Return a descriptor of a file or a directory that lets others do anything with it. A file in
-    a cloud folder is a reparse point too, but no link, so it is always followed."""
-    place, flags = long_path(path, dir_fd), ALSO_DIRECTORIES | (0 if follows else _LINK_ITSELF)
+    a cloud folder is a reparse point too, but no link, so it is always followed. ``at_first`` gets
+    the handle before its first use."""
+    place, how = (
+        long_path(path, dir_fd),
+        flags | ALSO_DIRECTORIES | (0 if follows else _LINK_ITSELF),
+    )
     try:
-        handle = _create_file(place, access, SHARE_ALL, security, creation, flags, None)
+        handle = _create_file(place, access, SHARE_ALL, security, creation, how, None)
     except OSError as error:
         error.filename = os.fspath(path)
         raise
+    at_first(handle)
     try:
         fd = msvcrt.open_osfhandle(handle, os.O_NOINHERIT)
     except OSError:
@@ -115,7 +131,7 @@ def opened(
         raise
     if not follows and access & (READ | WRITE) and _reparse_tag(fd) and not is_link(fd):
         os.close(fd)
-        return opened(path, access, follows=True, dir_fd=dir_fd)
+        return opened(path, access, follows=True, dir_fd=dir_fd, flags=flags, at_first=at_first)
     return fd
 
 

@@ -15,6 +15,7 @@ import shutil
 import stat
 from collections.abc import Buffer, Callable
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 
 from tracker_raft.support.system import real_time as time
@@ -26,7 +27,7 @@ from tracker_raft.support.system.native.file_terms import (
     Place,
     Space,
 )
-from tracker_raft.support.system.native.windows import api, descriptors
+from tracker_raft.support.system.native.windows import api, descriptors, oplocks, process_api
 from tracker_raft.support.system.native.windows.api import (
     BOOL,
     DWORD,
@@ -50,6 +51,7 @@ from tracker_raft.support.system.native.windows.renames import (
 
 __all__ = [
     "DIRECTORY",
+    "GIVES_WAY",
     "MAY_KEEP_OPEN",
     "NO_FOLLOW",
     "NO_WAIT",
@@ -93,7 +95,7 @@ __all__ = [
     "write_at",
 ]
 
-NO_FOLLOW, DIRECTORY, NO_WAIT = 1 << 28, 1 << 29, 0
+GIVES_WAY, NO_FOLLOW, DIRECTORY, NO_WAIT = 1 << 27, 1 << 28, 1 << 29, 0
 MAY_KEEP_OPEN = False
 """An open file can fail an editor's save, and the rename of each directory above it."""
 _END_OF_FILE, _END_OF_FILE_INFO = 38, 6
@@ -102,13 +104,11 @@ _SET_SPARSE = 0x900C4
 _NO_SUCH_CALL = 1, 50
 _MOVE_MAX = 1 << 30
 
-_read = declared(kernel32.ReadFile, BOOL, HANDLE, POINTER, DWORD, POINTER, POINTER)
-_write = declared(kernel32.WriteFile, BOOL, HANDLE, POINTER, DWORD, POINTER, POINTER)
+_read = api.unchecked(kernel32.ReadFile, BOOL, HANDLE, POINTER, DWORD, POINTER, POINTER)
+_write = api.unchecked(kernel32.WriteFile, BOOL, HANDLE, POINTER, DWORD, POINTER, POINTER)
 _flush = declared(kernel32.FlushFileBuffers, BOOL, HANDLE)
 _create_directory = declared(kernel32.CreateDirectoryW, BOOL, api.TEXT, POINTER)
-_control = declared(
-    kernel32.DeviceIoControl, BOOL, HANDLE, DWORD, *[POINTER, DWORD] * 2, POINTER, POINTER
-)
+_result = declared(kernel32.GetOverlappedResult, BOOL, HANDLE, POINTER, POINTER, BOOL)
 _set_time = declared(kernel32.SetFileTime, BOOL, HANDLE, POINTER, POINTER, POINTER)
 
 
@@ -121,15 +121,23 @@ def open(path: Place, flags: int, mode: int = 0o666, *, dir_fd: int | None = Non
         creation = api.CREATE_NEW if flags & os.O_EXCL else api.OPEN_ALWAYS
         security = None if mode & 0o077 else descriptors.for_private(is_directory=False)
 
+    plainly = partial(
+        api.opened,
+        path,
+        access | api.READ_ATTRIBUTES,
+        follows=not flags & NO_FOLLOW,
+        creation=creation,
+        security=security,
+        dir_fd=dir_fd,
+    )
+
     def attempt() -> int:
-        return api.opened(
-            path,
-            access | api.READ_ATTRIBUTES,
-            follows=not flags & NO_FOLLOW,
-            creation=creation,
-            security=security,
-            dir_fd=dir_fd,
-        )
+        if not flags & GIVES_WAY:
+            return plainly()
+        with suppress(OSError):  # another program has an oplock, or the volume has none
+            how = oplocks.OVERLAPPED | oplocks.FROM_THE_START
+            return plainly(flags=how, at_first=oplocks.request)
+        return plainly(flags=oplocks.OVERLAPPED, at_first=oplocks.request)
 
     try:
         fd = patiently(attempt, path, (api.SHARING_VIOLATION,)) if writes else attempt()
@@ -202,10 +210,16 @@ def write_at(fd: int, data: Buffer, offset: int) -> int:
 
 
 def _moved(call: Callable[..., object], fd: int, start: object, size: int, offset: int) -> int:
-    count, at = DWORD(), api.Overlapped(offset=offset)
-    call(
-        msvcrt.get_osfhandle(fd), start, min(size, _MOVE_MAX), ctypes.byref(count), ctypes.byref(at)
-    )
+    """A handle with an oplock answers later, and threads share it. So each call has an event."""
+    handle, count = msvcrt.get_osfhandle(fd), DWORD()
+    event = process_api.checked(process_api.CreateEventW(None, True, False, None))
+    with process_api.closing(event):
+        at = ctypes.byref(api.Overlapped(offset=offset, event=event))
+        if not call(handle, start, min(size, _MOVE_MAX), None, at) and (
+            (error := ctypes.get_last_error()) != api.IO_PENDING
+        ):
+            raise ctypes.WinError(error)
+        _result(handle, at, ctypes.byref(count), True)
     return count.value
 
 
@@ -222,7 +236,7 @@ def resize(fd: int, size: int) -> None:
     write all the zeros between them."""
     if size > os.fstat(fd).st_size:
         with suppress(OSError):  # FAT has none
-            _control(
+            api.control(
                 msvcrt.get_osfhandle(fd), _SET_SPARSE, None, 0, None, 0, ctypes.byref(DWORD()), None
             )
     reserve(fd, size)

@@ -13,15 +13,13 @@ from contextlib import AbstractContextManager, contextmanager
 from ctypes.wintypes import BOOL, DWORD, HANDLE, INT, LPCWSTR, LPVOID, LPWSTR
 from typing import Any, Final
 
-from tracker_raft.support.system.native.windows.api import kernel32
+from tracker_raft.support.system.native.windows.api import kernel32, unchecked
 
 ConsoleHandler: Final = ctypes.WINFUNCTYPE(BOOL, DWORD)
 
 
 def _call(name: str, result: Any, *parameters: Any, library: ctypes.WinDLL = kernel32) -> Any:
-    function = library[name]
-    function.restype, function.argtypes = result, parameters
-    return function
+    return unchecked(library[name], result, *parameters)
 
 
 CloseHandle: Final = _call("CloseHandle", BOOL, HANDLE)
