@@ -194,9 +194,9 @@ class Peer(FleetCalls):
                 this peer has stopped serving it. With ``watch``, only when the share has ended.
             watch: Publish a new version whenever edits have settled, and leave out the swap and
                 lock files of editors. The share ends if somebody else changes the name, or places
-                it in a fleet. When you restart a watched share on this machine with the same path,
-                patterns and ``follow_links``, it needs no ``replace`` if it published the newest
-                version.
+                it in a fleet. A name that was pushed or placed there cannot be watched. When you
+                restart a watched share on this machine with the same path, patterns and
+                ``follow_links``, it needs no ``replace`` if it published the newest version.
             live: Watch a folder in which people work, and whose files do not depend on each other.
                 Each file is published once its own edits have settled, and a log also while it
                 grows. A file that is in use, or cannot be read, stays as it was last published.
@@ -212,7 +212,7 @@ class Peer(FleetCalls):
         Raises:
             BadRequest: An argument is invalid.
             Conflict: The name has other files, and ``replace`` is not set. Or ``watch`` is set, and
-                the name was pushed or placed in a fleet. Or the directory has no files, and the
+                cannot be used with this name. Or the directory has no files, and the
                 name has some. Or the condition ``expect`` has failed.
             Unsupported: There is ``expect``, and the cluster is below version 12.
             Contended: Other writers of the name were ahead until the deadline. Nothing changed, and

@@ -134,8 +134,10 @@ class FetchingPeer:
 
     @property
     def zone(self) -> str:
-        """The name of this peer's location, such as a rack, or empty text. If none was given, the
-        peer of an agent follows the agent's label ``zone``."""
+        """The name of this peer's location, such as a rack, or empty text.
+
+        If none was given, the peer of an agent follows the agent's label ``zone``.
+        """
         return self._own.latest.zone
 
     @property
@@ -389,7 +391,7 @@ class FetchingPeer:
 
     def verify(self, record: FileRecord, asked: str, signed_by: str | Sequence[str] = ()) -> None:
         """Raise :class:`~tracker_raft.errors.NotTrusted` unless ``record``, the answer to a look-up
-        of the name ``asked``, is signed as :meth:`fetch` requires. The host remembers it for an
+        of the name ``asked``, is signed as :meth:`fetch` requires. This machine remembers it for an
         outage, so it must be a fresh answer."""
         self._fetcher.resolver.verify(record, asked, signed_by)
 

@@ -60,9 +60,11 @@ from tracker_raft.support.system.stopping import stopped_by_signals
     lost the version in PATH, until the next version or move of the tag. The command outlasts
     outages. It fails if PATH cannot be written, or if this machine does not trust a version.
 
-    Without trackers, the command starts with the version that PATH or the store has, and fails if
-    there is none. With --offline it stops after that version. If NAME is placed on this host with
-    --at-once, the command follows the host's symlink; --fresh follows the tag.
+    Without trackers, the command starts with the version that PATH has, and fails if there is none.
+
+    In a fleet, it can also start with the version in this host's store. With --offline it stops
+    after that version. If NAME is placed on this host with --at-once, the command follows the
+    host's symlink; --fresh follows the tag.
 
     \b
     Examples:

@@ -12,15 +12,15 @@ from tracker_raft.cli.program import Commands, Program, Task
 from tracker_raft.support.system.linux_only import IN_WSL
 
 ROWS: Final = (
-    (Task.FILES, "peer.fleet.cli.push", "push"),
     (Task.FILES, "peer.cli.share", "share"),
     (Task.FILES, "peer.cli.transfer", "get"),
-    (Task.FILES, "peer.fleet.cli.path", "path"),
     (Task.FILES, "peer.cli.follow", "follow"),
-    (Task.FILES, "peer.origins.cli", "publish"),
     (Task.FILES, "peer.cli.transfer", "downloads"),
     (Task.NAMES, "peer.cli.names", "ls peers rm"),
     (Task.HOSTS, "peer.fleet.cli.agent", "agent"),
+    (Task.HOSTS, "peer.fleet.cli.push", "push"),
+    (Task.HOSTS, "peer.fleet.cli.path", "path"),
+    (Task.HOSTS, "peer.origins.cli", "publish"),
     (Task.HOSTS, "peer.gateways.cli.hub", "hf-cache"),
     (Task.HOSTS, "peer.fleet.cli.store", "store"),
     (Task.OTHER, "peer.cli.demo", "demo"),
@@ -45,8 +45,8 @@ LINUX_ONLY: Final = {
     context_settings={"help_option_names": ["-h", "--help"]},
     help="Run a Raft-replicated cluster of trackers, and share files through it, peer to peer. The "
     "trackers record the names, their versions, and which peers have them. Python programs do the "
-    "same with the library: 'import tracker_raft' and 'import peer'. Optional agents build on it, "
-    "and keep files on a fleet of hosts.",
+    "same with the library: 'import tracker_raft' and 'import peer'.\n\n"
+    "In a fleet, agents build on that library, and keep files on many hosts.",
 )
 @click.version_option(package_name="tracker-raft")
 def main() -> None: ...

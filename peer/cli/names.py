@@ -62,9 +62,9 @@ def _prefix_or_reference(ctx: click.Context, param: click.Parameter, value: str)
     short_help="List or search what is published.",
     help="""\
     List the newest version of each name that starts with PREFIX, with its tags. The notes say
-    'no copy' if no peer has it, and '1 of 2 copies' if a pushed or placed version lacks copies.
-    With 'retention' set, they say how long no peer has served it. Names whose files are still at
-    their origin come last. NAME@TAG and NAME@vN show that one version.
+    'no copy' if no peer has it, and '1 of 2 copies' if it has fewer than were asked for. With
+    'retention' set, they say how long no peer has served it. NAME@TAG and NAME@vN show that one
+    version.
 
     --match searches the names, ignoring case. A plain word may be anywhere in a name. A pattern
     with *, ? or [...] must match the whole name, and * also matches '/'.
@@ -73,6 +73,9 @@ def _prefix_or_reference(ctx: click.Context, param: click.Parameter, value: str)
     the file's own name. Peers must serve a folder's list of files. The command names each folder
     that it could not read, and then exits with 1. With --json it prints one object, with the lists
     'names', 'files' and 'unread'.
+
+    In a fleet, names whose files are still at their origin come last, and --versions also shows the
+    releases of each version.
 
     \b
     Examples:
@@ -102,8 +105,7 @@ def _prefix_or_reference(ctx: click.Context, param: click.Parameter, value: str)
 @click.option(
     "--versions",
     is_flag=True,
-    help="List all stored versions, oldest first, with their releases, time, publisher and "
-    "metadata.",
+    help="List all stored versions, oldest first, with their time, publisher and metadata.",
 )
 @trackers_option
 @level_option
@@ -357,13 +359,16 @@ def _peer_row(peer: PeerRecord) -> tuple[str, ...]:
     help="""\
     Remove NAME with all its versions, or one version of it (NAME@vN).
 
-    Their tags and pushed copies are removed too, and the command warns of affected tags and
-    placements. Peers that have the files can still serve them by content id. If NAME has an origin
-    and no version yet, the command removes the origin from the name.
+    Their tags are removed too, and the command warns of that. Peers that have the files can still
+    serve them by content id.
 
-    At a terminal, the command asks before it removes a version that hosts run, or the last good
-    version of a placement. Under '--at-once', hosts keep their symlink until another version or
-    'unplace' replaces it.
+    In a fleet, the command also removes pushed copies, and warns of affected placements. If NAME
+    has an origin and no version yet, it removes the origin from the name; --expect 0 allows only
+    that.
+
+    In a fleet, the command asks at a terminal before it removes a version that hosts run, or the
+    last good version of a placement. Under '--at-once', hosts keep their symlink until another
+    version or 'unplace' replaces it.
 
     \b
     Examples:
@@ -377,7 +382,7 @@ def _peer_row(peer: PeerRecord) -> tuple[str, ...]:
     "expected",
     type=VersionNumber(),
     metavar="N",
-    help="Fail unless the newest version of NAME is N. With 0, NAME may only have an origin.",
+    help="Fail unless the newest version of NAME is N. With 0, NAME must have no version.",
 )
 @click.option("--yes", "-y", is_flag=True, help="Do not ask.")
 @trackers_option

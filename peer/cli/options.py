@@ -48,8 +48,8 @@ def peer_options[Function: Callable[..., Any]](function: Function) -> Function:
         click.option(
             "--zone",
             metavar="Z",
-            help="Name of this location. One host of a zone brings each byte in, and the others "
-            "get it from within the zone. An agent's default is its label 'zone'.",
+            help="Name of this location. One peer of a zone brings each byte in, and the others "
+            "get it from within the zone. In a fleet, an agent's default is its label 'zone'.",
         ),
         click.option(
             "--up", type=RATE, metavar="RATE", help="Upload limit: 12M, 50MiB/s, 100Mbit."
@@ -145,8 +145,8 @@ def timeout_option(text: str) -> Callable[[Function], Function]:
     verb that opens its help, such as "Fail"."""
     return time_option(
         "--timeout",
-        f"{text} after this long without progress, with or without an agent. A slow transfer "
-        f"counts as progress. Default: {PeerLimits().stall_timeout_s:g}s.",
+        f"{text} after this long without progress. A slow transfer counts as progress. Default: "
+        f"{PeerLimits().stall_timeout_s:g}s.",
     )
 
 

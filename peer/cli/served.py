@@ -68,10 +68,7 @@ def warn_of_only_copies(
         return  # trackers that do not answer must not delay the end
     if names := [one.versioned for one in records if one.content in alone]:
         more = f" and {len(names) - 1} more" if len(names) > 1 else ""
-        cure = (
-            "Share it again; 'follow NAME --seed' on a machine that stays on keeps it available. "
-            "If you run agents, 'p2p-cluster push' leaves copies with them"
-        )
+        cure = "Share it again; 'follow NAME --seed' on a machine that stays on keeps it available"
         if is_watched:  # it would refuse a name that was pushed
             cure = "The same command serves it again"
         echo(

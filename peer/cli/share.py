@@ -62,8 +62,8 @@ WATCH_CURE = (
     help="""\
     Publish PATH, a file or a directory, and serve it until Ctrl-C.
 
-    Use 'share' to hand files over now, without agents. Use 'push' if the files must stay available
-    after this command ends, and 'publish' if they are already at a URL.
+    Others fetch it with 'get' or 'follow'. To keep it available after this command ends, run
+    'follow NAME --seed' on a machine that stays on.
 
     If a file changes, the command stops serving it. It fails when nothing is left to serve. With
     --watch, it publishes a new version instead, once all files have settled. Use --live for a
@@ -71,6 +71,9 @@ WATCH_CURE = (
 
     Keys of a cluster and .git are left out. Credentials such as .env are refused, or left out with
     --watch and --live. To publish such an entry, name it: --include '*' --include .env.
+
+    In a fleet, use 'push' to leave the files with agents, and 'publish' if they are already at a
+    URL. --watch refuses a name that was pushed or placed. Agents count for --copies.
 
     \b
     Examples:
@@ -104,9 +107,8 @@ WATCH_CURE = (
     "--watch",
     is_flag=True,
     help="Publish a new version whenever edits have settled. Leaves out the swap and lock files "
-    "of editors, refuses pushed or placed names, and fails once somebody else publishes NAME. "
-    "Needs no --replace to go on after an ended --watch of this machine with the same PATH and "
-    "patterns.",
+    "of editors, and fails once somebody else publishes NAME. Needs no --replace to go on after "
+    "an ended --watch of this machine with the same PATH and patterns.",
 )
 @click.option(
     "--live",
@@ -142,7 +144,7 @@ WATCH_CURE = (
     "--copies",
     type=click.IntRange(1, 200),
     metavar="K",
-    help="Exit once K other peers serve a complete copy, as agents and 'get --seed' do.",
+    help="Exit once K other peers serve a complete copy, as 'get --seed' does.",
 )
 @click.option(
     "--each",

@@ -85,8 +85,10 @@ def _explaining_paths(command: Callable[..., None]) -> Callable[..., None]:
     'ls' prints are enough for an id.
 
     Every piece is verified, and the destination appears only when it is complete. An interrupted
-    fetch resumes where it stopped. If an agent runs on this machine, it fetches each version once
-    for all your programs, and its stored versions need no tracker.
+    fetch resumes where it stopped.
+
+    In a fleet, the agent of this machine fetches each version once for all your programs, and its
+    stored versions need no tracker.
 
     \b
     Examples:

@@ -85,7 +85,8 @@ def clear_left_partials(trackers: Trackers, request: FetchRequest, fetched: Fetc
         if left in superseded():
             remove_left(left)
         if os.path.lexists(left) and not is_held(left):
-            unless = "" if volume_at(left.parent).is_plain else ", unless another host is fetching"
+            is_plain = volume_at(left.parent).is_plain
+            unless = "" if is_plain else ", unless another machine is fetching"
             _log.warning("%s: left by an interrupted fetch; you can delete it%s", left, unless)
 
 

@@ -194,8 +194,8 @@ class Resolver:
         if (binding := next(filter(None, known), None)) is None:
             split_reference(request.name)
             raise Unavailable(
-                f"{request.name} is not in the store of this host, and offline no tracker is "
-                f"asked. Fetch it once without --offline or P2P_OFFLINE"
+                f"{request.name} is not stored on this machine, and offline no tracker is asked. "
+                f"Fetch it without --offline or P2P_OFFLINE"
             )
         # The list of publishers that this user remembers counts; no newer one is asked for.
         reference, record = binding.reference, replace(binding.record, publishers_ms=0)
@@ -212,7 +212,7 @@ class Resolver:
             self._check(record, reference if signers else record.versioned, signers, is_stored=True)
         if self._is_warning_due(record.name, record.version):
             _log.warning(
-                "%s: using v%d of %s from this host, as verified %s ago",
+                "%s: using v%d of %s from this machine, as verified %s ago",
                 cause,
                 record.version,
                 reference,

@@ -155,7 +155,7 @@ class Sources(Struct, frozen=True):
         several fetches of the content on this machine uses the network."""
         if request.offline:
             raise Unavailable(
-                f"the store of this host does not have all of {request.name}, and no tracker can "
+                f"this machine does not have all of {request.name}, and no tracker can "
                 f"be asked; nothing was fetched. Fetch it without --offline once a tracker answers"
             )
 

@@ -144,7 +144,7 @@ class OutageRetry:
             self._has_answer = True
             self.outage.answered()
         elif not self._options.offline:
-            self.outage.failed("this host's stored version is in use")
+            self.outage.failed("the version on this machine is in use")
 
     def _failed(self, record: FileRecord, error: P2PError) -> None:
         complete(error, self._client._selecting)

@@ -46,7 +46,7 @@ class Terms(NamedTuple):
     def differences(self, later: Terms) -> Iterator[str]:
         """Yield a phrase for each of these terms that ``later`` does not have."""
         if self.host != later.host:
-            yield f"ran on the host {self.host}, not on {later.host}"
+            yield f"ran on the machine {self.host}, not on {later.host}"
         if self.path != later.path:
             yield f"had the path {self.path}, not {later.path}"
         elif self.kind != later.kind:

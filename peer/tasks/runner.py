@@ -48,7 +48,7 @@ class Threads:
         try:
             thread.start()
         except RuntimeError as error:
-            raise Busy("this host has no thread left") from error
+            raise Busy("this machine has no thread left") from error
         return thread
 
     def repeat(self, loop: Loop) -> Running:

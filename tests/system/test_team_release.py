@@ -92,4 +92,4 @@ def test_a_first_list_locks_nobody_out(founded, p2p):  # noqa: F811
     assert (signed.stdout.count("(publisher)"), signed.stderr) == (2, "")
     assert "nothing was done" in p2p("namespace", "give", "models", "ann").stderr
     assert f"{first[:16]} (owner)" in p2p("namespace", "give", "models", first).stdout
-    assert "hosts accept your key until" in p2p("namespace", "leave", "models").stderr
+    assert "machines accept your key until" in p2p("namespace", "leave", "models").stderr

@@ -55,9 +55,9 @@ trackers."""
 
 
 @click.command(
-    short_help="Print a join token for a user, host or tracker.",
+    short_help="Print a join token for a user or a tracker.",
     help="""\
-    Print a join token for this cluster. Users and hosts pass it to 'join', and trackers pass it to
+    Print a join token for this cluster. Users pass it to 'join', and trackers pass it to
     'node --join'. The token contains a secret, so send it over a channel that you trust.
 
     \b
@@ -174,6 +174,8 @@ def _addresses_in(via: str) -> tuple[Address, ...]:
     that have moved, so a service may run it at every start. A key that has lapsed keeps its
     namespaces, also the key in P2P_IDENTITY.
 
+    In a fleet, this user's running agent takes up the new certificate after --replace.
+
     \b
     Examples:
       p2p-cluster join 'p2p+join://...'
@@ -181,12 +183,12 @@ def _addresses_in(via: str) -> tuple[Address, ...]:
     """,
 )
 @click.argument("line", envvar="P2P_JOIN", metavar="TOKEN|-", default="")
-@click.option("--name", help="Your name in the cluster. Default: user and host.")
+@click.option("--name", help="Your name in the cluster. Default: user and machine.")
 @click.option(
     "--replace",
     is_flag=True,
     help="Replace this user's certificate: for another cluster or role, after a revocation, or for "
-    "a cluster that was founded again. This user's agent follows.",
+    "a cluster that was founded again.",
 )
 def join(line: str, name: str | None, replace: bool) -> None:
     if line == "-":
@@ -227,12 +229,12 @@ def join(line: str, name: str | None, replace: bool) -> None:
         echo(f"joined as {who}; the certificate is in {joined.directory}")
     if joined.signer_trust is not meant.trust:
         echo(
-            f"this host keeps its trust setting '{joined.signer_trust}'; '{APP} trust "
+            f"this machine keeps its trust setting '{joined.signer_trust}'; '{APP} trust "
             f"{meant.trust}' applies the setting of the token",
             err=True,
         )
     elif meant.trust is SignerTrust.CLUSTER:
-        echo("this host accepts every publisher whom the cluster admits", err=True)
+        echo("this machine accepts every publisher whom the cluster admits", err=True)
     if how is Joined.REPLACED:
         echo("the old key was revoked or forgotten, so its roles in namespaces are gone", err=True)
 
@@ -325,7 +327,7 @@ def _line_row(one: OpenJoinLine) -> tuple[str, ...]:
 
 
 @click.command(
-    short_help="Revoke a user, a host, a key or a join token.",
+    short_help="Revoke a user, a key or a join token.",
     help="""\
     Revoke certificates. The trackers refuse these keys from now on, and peers stop serving them
     within 15 minutes. The join tokens that the keys used or made end.
@@ -334,42 +336,44 @@ def _line_row(one: OpenJoinLine) -> tuple[str, ...]:
     The argument is the first of these that matches:
       a name from 'certs'     all keys of that user
       an id from 'certs'      one key, or one join token
-      a host from 'agents'    the key of that host; a peer id works too
 
-    If the command would revoke several keys, or a key that several hosts share, it lists them and
-    needs --force. A host chooses its own name. So if several keys claim a host name, or the key is
-    an operator's, you must give the id.
+    If the command would revoke several keys, it lists them and needs --force.
+
+    In a fleet, the argument may also be a host from 'agents', or its peer id, and means the key of
+    that host. A key that several hosts share needs --force. A host chooses its own name. So if
+    several keys claim a host name, or the key is an operator's, you must give the id.
 
     \b
     Examples:
       p2p-cluster revoke ann-laptop
-      p2p-cluster revoke worker-7
       p2p-cluster revoke 3f9a0c5b
       p2p-cluster revoke eve --invited
     """,
 )
-@click.argument("who", metavar="NAME|HOST|ID")
+@click.argument("who", metavar="NAME|ID")
 @click.option(
     "--invited",
     is_flag=True,
     help="Also revoke everyone who joined with a join token that the user made or used, and "
     "everyone whom they invited. Trackers and your own key stay valid.",
 )
-@click.option("--force", is_flag=True, help="Revoke several keys or hosts at once.")
+@click.option("--force", is_flag=True, help="Revoke several keys at once.")
 @trackers_option
 def revoke(who: str, invited: bool, force: bool, trackers: str | None) -> None:
     with TrackerClient(settings=cluster_meant(trackers)) as client:
         keys, lines = list(client.certificates()), client.open_join_lines()
-        hosts, typed = HostKeys(list(client.agents()), keys), who
+        agents = list(client.agents())
+        hosts, typed = HostKeys(agents, keys), who
         ended = [one for one in lines if _is_start(who, one.id.hex())]
         if not (ended or keys_of(who, keys) or (invited and invited_by(who, keys))):
             who = hosts.key_to_revoke(who, force=force)
         others = invited_by(who, keys) if invited else []
         meant = [*keys_of(who, keys), *filter(client.may_revoke, others)]
         if not meant and not ended:
+            of_hosts = f", and '{APP} agents' lists the hosts" if agents else ""
             raise click.UsageError(
-                f"no valid certificate, host or join token is named {who!r}; nothing was done. "
-                f"'{APP} certs' and '{APP} agents' list them"
+                f"no valid certificate or join token is named {who!r}; nothing was done. "
+                f"'{APP} certs' lists them{of_hosts}"
             )
         if not force and (last := _last_tracker(meant, keys)):
             raise LocalError(

@@ -40,9 +40,8 @@ authorities_option = click.option(
     "--authorities",
     type=click.Path(exists=True, path_type=Path),
     metavar="FILE",
-    help="Restore with the file of 'save-authorities' or of the cluster's secret, so that no host "
-    "has to join again. "
-    "In a directory, the newest ones that match the backup are used.",
+    help="Restore with the file of 'save-authorities' or of the cluster's secret, so that nobody "
+    "has to join again. In a directory, the newest ones that match the backup are used.",
 )
 
 
@@ -168,7 +167,7 @@ def _show_json(done: Backup) -> None:
     help="""\
     Write the certificate authorities of a cluster, with their private keys, to FILE.
 
-    After a restore with --authorities FILE, no host has to join again. Run this once on a tracker's
+    After a restore with --authorities FILE, nobody has to join again. Run this once on a tracker's
     machine, and again after each 'rotate-ca'. The tracker need not be running.
 
     Whoever reads FILE can act as any member of the cluster. Keep it secret, and apart from the
@@ -214,8 +213,8 @@ def save_authorities(file: Path, data_dir: Path | None, force: bool, as_json: bo
     FILE is verified first. The new cluster has a new name and refuses trackers of the old one. It
     has all names and versions of the backup. Peers announce their files again by themselves.
 
-    With --authorities, hosts keep their certificates, and carry on when the trackers are back at
-    their addresses. Without that option, every host of a cluster with an identity must join again.
+    With --authorities, users keep their certificates, and carry on when the trackers are back at
+    their addresses. Without that option, every user of a cluster with an identity must join again.
 
     \b
     Examples:
@@ -338,32 +337,33 @@ def _explain(made: Restored) -> None:
     if made.authority:
         where = ", ".join(made.trackers) or "its old address"
         lines = [
-            f"the authorities are the saved ones: hosts reconnect when a tracker runs at {where}",
+            f"the authorities are the saved ones: clients reconnect when a tracker runs at {where}",
             "if a service embeds the trackers, start its instances as usual instead, with all "
             "other trackers' directories empty. If it has a Store, then call its load()",
             f"keys that you revoked since {made.head.made} are valid again: repeat '{APP} revoke'",
             "keys admitted since then work, but lack their roles in namespaces: grant them again",
-            "versions and tags from after the backup are lost. Hosts keep their newer copies until "
-            "you publish again with 'share --replace', or move the tag. With pinned signers, they "
-            "also refuse the older versions until then, and subscribers that have ended need a "
-            "restart",
+            "versions and tags from after the backup are lost. Machines keep their newer copies "
+            "until you publish again with 'share --replace', or move the tag. With pinned signers, "
+            "they also refuse the older versions until then, and subscribers that have ended need "
+            "a restart",
             f"if you run agents: push those versions again. Agents keep their files only while "
             f"they have room, so run '{APP} store pin ID' for any that you cannot push again",
             f"keep the old trackers stopped; if one may come back, run '{APP} rotate-ca --now' "
-            f"once the hosts are here, and save the authorities again",
+            f"once the clients are here, and save the authorities again",
         ]
     elif made.had_identity:
         lines = [
             "the authorities are new, so all certificates are void. If you have the file that "
             "'save-authorities' wrote, delete the restored directory and restore again with "
             "--authorities FILE. Otherwise:",
-            "1. if hosts accepted every publisher, start the trackers with --trust cluster again",
-            f"2. on this machine, invite each host and user: {APP} invite --as ROLE --data-dir "
+            "1. if the machines accepted every publisher, start the trackers with --trust cluster "
+            "again",
+            f"2. on this machine, invite each user: {APP} invite --as ROLE --data-dir "
             f"{shell.quote(str(made.directory))}",
-            f"3. on each of their machines, run '{APP} join --replace TOKEN', then restart the "
-            f"programs, and the agent if there is one",
-            f"4. publishers have new keys: grant their roles again ({APP} namespace grant); a host "
-            f"that refuses a new signer prints the command that admits it",
+            f"3. on each of their machines, run '{APP} join --replace TOKEN', then restart all "
+            f"programs that use the cluster",
+            f"4. publishers have new keys: grant their roles again ({APP} namespace grant); a "
+            f"machine that refuses a new signer prints the command that admits it",
         ]
     else:
         return

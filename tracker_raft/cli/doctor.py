@@ -42,12 +42,12 @@ _HELP = """\
     problems say what was expected, and what to do.
 
     On this machine it checks open files, disk space and disk sync time. In the cluster it checks
-    members, leader, state hashes, links, addresses, clocks, versions, certificates, backups, copies
-    and rollouts. Without a cluster, it checks only this machine. On a tracker's machine, pass its
+    members, leader, state hashes, links, addresses, clocks, versions, certificates, backups and
+    copies. Without a cluster, it checks only this machine. On a tracker's machine, pass its
     --data-dir, and run doctor as its user.
 
-    'p2p-cluster doctor' also asks this user's running agent for its address, and for the free space
-    and the reserve of its store.
+    In a fleet, it also checks the rollouts. 'p2p-cluster doctor' asks this user's running agent for
+    its address, and for the free space and the reserve of its store.
 
     Exit status 1: there is a problem. The command changes nothing.
 

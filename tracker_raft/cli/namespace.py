@@ -45,9 +45,9 @@ def role_option(help: str) -> Callable[[_Function], _Function]:
     USER is a name in the cluster, or 8 or more digits of a key id. Namespaces need a cluster with
     an identity.
 
-    Roles decide what the trackers accept. Hosts follow a list of publishers that an owner signs.
-    'grant', 'accept' and 'give' sign that list if USER is 16 or more digits of a key id. 'revoke'
-    also signs it.
+    Roles decide what the trackers accept. Machines that fetch follow a list of publishers that an
+    owner signs. 'grant', 'accept' and 'give' sign that list if USER is 16 or more digits of a key
+    id. 'revoke' also signs it.
 
     \b
     Examples:
@@ -93,7 +93,7 @@ def grant(
     trackers: str | None,
 ) -> None:
     """Give USER a role in NAMESPACE, in place of any earlier role. If USER is 16 or more digits of
-    a key id, also sign the list of publishers, so that all hosts accept that key."""
+    a key id, also sign the list of publishers, so that all machines accept that key."""
     with TrackerClient(settings=cluster_meant(trackers)) as client:
         key = client.grant(name, user, role)
         echo(f"{_who(client, name, user, key)} is {role} of {name!r}")
@@ -227,7 +227,7 @@ def refuse(name: str, user: str, trackers: str | None) -> None:
 @click.option(
     "--void",
     is_flag=True,
-    help="For a stolen key: make hosts refuse everything that it ever signed.",
+    help="For a stolen key: make all machines refuse everything that it ever signed.",
 )
 @signed_by_option
 @trackers_option
@@ -293,8 +293,8 @@ def close(name: str, trackers: str | None) -> None:
     with TrackerClient(settings=cluster_meant(trackers)) as client:
         client.close_namespace(name)
     echo(f"only members and operators see names in {name!r}")
-    grant = quoted_command("namespace", "grant", name, "HOST", "--as", "reader")
-    echo(with_typed_options(f"a host needs a role to keep their copies: {grant}"), err=True)
+    grant = quoted_command("namespace", "grant", name, "USER", "--as", "reader")
+    echo(with_typed_options(f"a machine needs a role to keep their copies: {grant}"), err=True)
 
 
 @namespace.command("close-mirror", short_help="Keep shared private layers among agents.")
@@ -326,7 +326,7 @@ def open_command(name: str, trackers: str | None) -> None:
 @trackers_option
 def dissolve(name: str, trackers: str | None) -> None:
     """End NAMESPACE. Its names stay. All users can then see them, and all publishers can change
-    them. Hosts keep following its list of publishers."""
+    them. Machines keep following its list of publishers."""
     with TrackerClient(settings=cluster_meant(trackers)) as client:
         client.dissolve_namespace(name)
     echo(f"all users see names in {name!r}, and all publishers can change them")

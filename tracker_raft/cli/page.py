@@ -32,15 +32,17 @@ REPLY_BYTES_MAX = 4096
 @click.command(
     short_help="Print a link to the live page.",
     help="""\
-    Print a link that shows the live page in a browser on any host. The trackers must run with
-    --http 0.0.0.0:7080 or another address that the browser reaches. Readers and publishers see
-    only rollouts and hosts.
+    Print a link that shows the live page in a browser on any machine. The trackers must run with
+    --http 0.0.0.0:7080 or another address that the browser reaches. Only operators see the trackers
+    and the files.
 
     Keep the link secret: it gives read-only access to all that you see. It expires after 12 hours,
     when its tracker restarts, or when your certificate expires or is revoked.
 
     Without 'node --http-cert' the browser warns of an unknown certificate. Compare its SHA-256
     fingerprint with the printed one before you continue.
+
+    In a fleet, the page also shows rollouts and hosts. Readers and publishers see only those.
 
     \b
     Examples:
@@ -69,7 +71,7 @@ def page(trackers: str | None, as_json: bool) -> None:
             echo(f"valid for {duration(valid_s)}; keep it secret", err=True)
             echo(f"SHA-256 of the certificate: {fingerprint}", err=True)
         return
-    why = "; ".join(problems) or "none has an HTTP port that other hosts reach"
+    why = "; ".join(problems) or "none has an HTTP port that other machines reach"
     raise Unavailable(f"no tracker serves the page ({why}); 'node --http 0.0.0.0:7080' opens one")
 
 

@@ -30,13 +30,13 @@ class Task(StrEnum):
 
     FILES = "Share and fetch"
     NAMES = "Names and versions"
-    HOSTS = "Hosts and rollouts"
     LOCAL = "Trackers on this machine"
     INSPECT = "Inspect a cluster"
     MEMBERS = "Run trackers on several machines"
     ACCESS = "Users and access"
     BACKUP = "Backup and recovery"
     OTHER = "Other"
+    HOSTS = "Hosts and rollouts"
 
 
 Row = tuple[Task, str, str]
@@ -44,8 +44,8 @@ Row = tuple[Task, str, str]
 
 _ELSEWHERE: Final = {
     "pull fetch download clone cp": "get NAME",
-    "put upload add release": "push PATH",
-    "serve seed": "share PATH",
+    "put upload add serve seed": "share PATH",
+    "release": "push PATH",
     "list dir": "ls",
     "find search": "ls --match WORD",
     "versions history tags": "ls NAME --versions",
@@ -64,7 +64,7 @@ _ELSEWHERE: Final = {
 }
 """The command to suggest here, by the words that other tools use for it."""
 _NOTES: Final = {
-    "tag NAME@vN TAG": "That points TAG at version N, and hosts that follow NAME@TAG fetch it. "
+    "tag NAME@vN TAG": "That points TAG at version N, and the subscribers of NAME@TAG fetch it. "
     f"'{APP} ls NAME --versions' lists the versions."
 }
 _FORMS: Final = {

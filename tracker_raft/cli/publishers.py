@@ -27,10 +27,10 @@ signed_by_option = click.option(
 
 
 @click.command(
-    short_help="Sign the list of publishers that hosts accept.",
+    short_help="Sign the list of publishers that machines accept.",
     help="""\
-    Add each KEY to the list of publishers of NAMESPACE, and sign it as an owner. Hosts that know an
-    owner's key then accept the keys in the list, and no other new keys. This command changes no
+    Add each KEY to the list of publishers of NAMESPACE, and sign it as an owner. Machines that know
+    an owner's key then accept the keys in the list, and no other new keys. This command changes no
     roles, whereas 'grant' and 'revoke' change both the roles and the list. Use it for the first
     list of an existing team, and for keys without a role.
 
@@ -59,7 +59,7 @@ signed_by_option = click.option(
     "--anew",
     is_flag=True,
     help="Sign although the current list does not name you as an owner, for example when the "
-    "owners' keys are lost. The listed keys stay only with --signed-by. Each host that follows "
+    "owners' keys are lost. The listed keys stay only with --signed-by. Each machine that follows "
     "the list needs --signed-by with your key once.",
 )
 @trackers_option
@@ -85,9 +85,9 @@ def sign_and_show(client: TrackerClient, name: str, **change: Any) -> None:
         for key, role in states_of(signed).items()
         if key in signed.keys
     )
-    echo(f"signed the list of {name!r}, v{signed.version}; hosts accept {', '.join(keys)}")
+    echo(f"signed the list of {name!r}, v{signed.version}; machines accept {', '.join(keys)}")
     for key, reason in client.unlisted_keys(name).items():
-        _warn(f"hosts will refuse key {key[:ID_CHARS]}, which {reason}")
+        _warn(f"machines will refuse key {key[:ID_CHARS]}, which {reason}")
 
 
 def newest_list(client: TrackerClient, name: str) -> PublisherList | None:
@@ -128,7 +128,7 @@ def after_grant(
     if not is_key(user):
         as_owner = " --as owner" if role == NamespaceRole.OWNER else ""
         _warn(
-            f"hosts do not learn of this role, because a tracker could give its own key for a "
+            f"machines do not learn of this role, because a tracker could give its own key for a "
             f"name. Ask {user} what '{APP} namespace key' prints, then: {APP} namespace grant "
             f"{name} KEY{as_owner}"
         )
@@ -145,15 +145,16 @@ def _may_begin(client: TrackerClient, name: str, keys: set[str]) -> bool:
     owners = (one.key for one in client.namespace_members(name) if one.role == NamespaceRole.OWNER)
     if own_key(client) not in owners:
         _warn(
-            f"hosts do not learn of this key until an owner runs '{APP} namespace sign {name} KEY'"
+            f"machines do not learn of this key until an owner runs "
+            f"'{APP} namespace sign {name} KEY'"
         )
         return False
     others = {key: why for key, why in client.unlisted_keys(name).items() if key not in keys}
     if others:
         shown = "; ".join(f"{key[:ID_CHARS]} {why}" for key, why in others.items())
         _warn(
-            f"hosts do not learn of this key yet, because a list would leave others out: {shown}. "
-            f"Confirm all keys with their owners, then: {APP} namespace sign {name} KEY..."
+            f"machines do not learn of this key yet, because a list would leave others out: "
+            f"{shown}. Confirm all keys with their owners, then: {APP} namespace sign {name} KEY..."
         )
     return not others
 
@@ -166,7 +167,7 @@ def after_revoke(
     if listed is None:
         if void:
             sign = f"'{APP} namespace sign {name} --void {key}'"
-            _warn(f"{name!r} has no list to tell hosts; {sign} makes one")
+            _warn(f"{name!r} has no list to tell the machines; {sign} makes one")
     elif void or key in listed.keys:
         sign_and_show(client, name, signed_by=signed_by, **{"void" if void else "remove": [key]})
 
@@ -176,7 +177,7 @@ def warn_if_listed(client: TrackerClient, name: str, listed: PublisherList | Non
     sign a new list of publishers."""
     if listed is not None and (key := own_key(client)) in listed.keys:
         command = f"{APP} namespace sign {name} --remove {key[:ID_CHARS]}"
-        _warn(f"hosts accept your key until an owner runs '{command}'")
+        _warn(f"machines accept your key until an owner runs '{command}'")
 
 
 def _warn(text: str) -> None:

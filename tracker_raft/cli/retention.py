@@ -22,9 +22,11 @@ AFTER = Duration(1, UNSEEDED_MAX_MS // 1000, or_zero=True)
     help="""\
     Show the retention policy of the cluster. With options, change it first.
 
-    A lower number of versions applies at once, except to names with their own ('push --keep').
-    The trackers always keep tagged versions, and the last two good ones of a placed reference.
-    With '--at-once', they also keep the versions that hosts run.
+    A lower number of versions applies at once, except to names that were published with a number of
+    their own. The trackers always keep tagged versions.
+
+    In a fleet, 'push --keep' sets such a number. The trackers always keep the last two good
+    versions of a placed reference. With '--at-once', they also keep the versions that hosts run.
 
     \b
     Examples:

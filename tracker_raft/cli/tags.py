@@ -22,12 +22,14 @@ from tracker_raft.support.system.streams import as_text
 @click.command(
     short_help="Point a tag at a version of a name.",
     help="""\
-    Point NAME@TAG at the given version of NAME, or at the newest version. Placements of NAME@TAG
-    and 'follow' follow the tag when it moves. The trackers never drop a tagged version. The command
-    warns if hosts would refuse the signature; see 'namespace sign'.
+    Point NAME@TAG at the given version of NAME, or at the newest version. 'follow NAME@TAG' fetches
+    each version that the tag moves to. The trackers never drop a tagged version. The command warns
+    if other machines would refuse the signature; see 'namespace sign'.
 
     A tag has up to 63 letters, digits, '.', '_' and '-', as in stable, 1.0.3 or RC1. Case matters.
     v3 is a version, and neither it nor V3 can be a tag.
+
+    In a fleet, the placements of NAME@TAG follow the tag too.
 
     \b
     Examples:
@@ -81,8 +83,10 @@ def tag(
 @click.command(
     short_help="Remove a tag.",
     help="""\
-    Remove a tag. The version that it points at stays. If the tag is placed with '--at-once',
-    hosts keep their symlink until the tag is set again, or until 'unplace'.
+    Remove a tag. The version that it points at stays.
+
+    In a fleet, the hosts of a tag that is placed with '--at-once' keep their symlink until the tag
+    is set again, or until 'unplace'.
 
     \b
     Example:

@@ -35,15 +35,17 @@ PRINTED = 80, 60
 
 
 @click.command(
-    short_help="Watch rollouts, hosts and trackers on one screen.",
+    short_help="Watch the cluster on one screen.",
     help="""\
-    Show a headline, then rollouts and hosts, the trackers, and the busiest files. The screen
-    updates every second until Ctrl-C, and uses another tracker if one fails. Readers and publishers
-    see only rollouts and hosts.
+    Show a headline, the trackers, and the busiest files. The screen updates every second until
+    Ctrl-C, and uses another tracker if one fails. Only operators see the trackers and the files.
 
-    ready: hosts that have the version and have switched to it. behind: releases since the one that
-    a host runs. lag: log entries behind the leader. seeders: peers with all of the newest version.
+    lag: log entries behind the leader. seeders: peers with all of the newest version.
     outdated: peers with only an older one.
+
+    In a fleet, rollouts and hosts follow the headline. Readers and publishers see only those.
+    ready: hosts that have the version and have switched to it. behind: releases since the one that
+    a host runs.
 
     \b
     Examples:

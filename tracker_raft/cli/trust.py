@@ -1,4 +1,4 @@
-"""The command ``trust``: whose signatures this host accepts."""
+"""The command ``trust``: whose signatures this machine accepts."""
 
 from __future__ import annotations
 
@@ -31,18 +31,19 @@ MEANS = {
 
 
 @click.command(
-    short_help="Show or change whose signatures this host accepts.",
+    short_help="Show or change whose signatures this machine accepts.",
     help="""\
-    Show or change whose signatures this user accepts on this host. Running agents apply the change
-    at their next attempt. The command asks no tracker.
+    Show or change whose signatures this user accepts on this machine. The command asks no tracker.
 
     \b
       pinned    the first signer of each name, and keys admitted here
       cluster   every publisher whom the cluster admits; this trusts the trackers
       KEY...    admit these keys for the names in --namespace
 
-    Join tokens carry the choice of the operator who made them. Hosts that have already joined keep
+    Join tokens carry the choice of the operator who made them. Users who have already joined keep
     their own choice. --signed-by and a namespace's list of publishers take precedence.
+
+    In a fleet, running agents apply the change at their next attempt.
 
     \b
     Examples:
@@ -70,10 +71,10 @@ def trust(whom: Sequence[str], namespace: str | None, trackers: str | None) -> N
         return
     if choice is not None:
         identities.change_trust(own, choice)
-    echo(f"{own.signer_trust}: this host accepts {MEANS[own.signer_trust]}")
+    echo(f"{own.signer_trust}: this machine accepts {MEANS[own.signer_trust]}")
     if choice is not None and own.principal.role in (AccessRole.OPERATOR, AccessRole.TRACKER):
         echo(
-            f"your new join tokens carry this. Hosts, operators and trackers that have joined "
+            f"your new join tokens carry this. Users and trackers that have joined "
             f"already keep their choice until '{APP} trust {choice}' runs there",
             err=True,
         )
@@ -104,4 +105,4 @@ def _admit(own: Credentials, keys: Sequence[str], namespace: str) -> None:
     known.update(namespace, partial(admitting, keys, namespace))
     if not known.is_stored:
         raise LocalError(f"cannot write to {state}; nothing was changed")
-    echo(f"this host accepts {', '.join(keys)} for the names in {namespace!r}")
+    echo(f"this machine accepts {', '.join(keys)} for the names in {namespace!r}")

@@ -21,6 +21,6 @@ def trust_option(more: str) -> Callable[[_Function], _Function]:
         type=click.Choice([one.value for one in SignerTrust]),
         cls=OrVariable,
         envvar="P2P_NODE_TRUST",
-        help="Whose signatures hosts accept: the first signer of each name (pinned), or every "
-        f"publisher whom the cluster admits (cluster). Join tokens carry it. {more}",
+        help="Whose signatures the machines accept: the first signer of each name (pinned), or "
+        f"every publisher whom the cluster admits (cluster). Join tokens carry it. {more}",
     )

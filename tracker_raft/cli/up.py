@@ -173,8 +173,8 @@ def up(
             if before is not None and before.endpoints != cluster.endpoints:
                 echo(
                     "the trackers have new addresses: give each user who has joined a new token "
-                    "from 'invite'. Running agents, shares and subscribers then find them, except "
-                    "those that were given addresses, as with --trackers",
+                    "from 'invite'. Running programs, such as shares and subscribers, then find "
+                    "them, except those that were given addresses, as with --trackers",
                     err=True,
                 )
             try:

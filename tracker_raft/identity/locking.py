@@ -57,4 +57,4 @@ def _acquire(handle: int, directory: Path, wait_s: float) -> None:
                 f"was done"
             )
     except OSError as error:
-        log.warning("%s cannot be locked (%s): join on one host at a time", directory, error)
+        log.warning("%s cannot be locked (%s): join on one machine at a time", directory, error)

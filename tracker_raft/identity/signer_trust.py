@@ -1,4 +1,4 @@
-"""Whose signatures a host accepts. The choice is a file of its identity.
+"""Whose signatures a machine accepts. The choice is a file of its identity.
 
 Join tokens pass it on, from the identity that invites to the one that joins. No reply of a tracker
 has it, so no tracker can change it. An identity without the file has pinned signers.
@@ -16,7 +16,7 @@ FILE_NAME: Final = "trust.txt"
 
 
 class SignerTrust(StrEnum):
-    """Whose signatures a host accepts.
+    """Whose signatures a machine accepts.
 
     Attributes:
         PINNED: The host accepts the first signer of each name, and the keys that its user has

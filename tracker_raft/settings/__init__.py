@@ -73,7 +73,7 @@ class PieceEncryption(StrEnum):
 @dataclass(frozen=True, slots=True)
 class Settings:
     """Settings of a peer, and of a client of trackers. Rates and times may be given as text, such
-    as ``"50M"`` or ``"10m"``. The ``repr`` omits origins and commands, which may hold secrets.
+    as ``"50M"`` or ``"10m"``. The ``repr`` omits the settings that may hold secrets.
 
     Attributes:
         trackers: Tracker addresses as ``host:port``; one reachable tracker is enough.

@@ -37,21 +37,24 @@ if TYPE_CHECKING:
 
 
 @click.command(
-    short_help="Remove this user's stores, keys and settings from this machine.",
+    short_help="Remove this user's data, keys and settings from this machine.",
     help="""\
-    List everything that p2p-cluster keeps on this machine for this user, ask, and remove it: stores
-    and their paths, the identity, settings, state, caches, logs, Tab completion, the hard links of
-    'hf-cache', and the clusters of 'up'. The agent and the trackers of 'up' are stopped first.
+    List everything that p2p-cluster keeps on this machine for this user, ask, and remove it: the
+    identity, settings, state, caches, logs, Tab completion, and the clusters of 'up', whose
+    trackers are stopped first.
 
     Your own files stay, and so do the files that 'get' wrote. The command ends with a list of what
     it leaves, such as the program itself. Exit status 1: you declined, or something could not be
     removed.
 
+    In a fleet, the command also stops the agent, and removes its stores, their paths, and the hard
+    links of 'hf-cache'.
+
     \b
     Examples:
       p2p-cluster uninstall --dry-run
       p2p-cluster uninstall
-      p2p-cluster uninstall --yes --store /scratch/old-store --data-dir ./old-trackers
+      p2p-cluster uninstall --yes --data-dir ./old-trackers
     """,
 )
 @click.option("--yes", "-y", is_flag=True, help="Do not ask. Required without a terminal.")
@@ -179,8 +182,8 @@ def _remove(found: Survey, look_again: Callable[[], Survey]) -> dict[Path, str]:
     now, left = look_again(), dict[Path, str]()
     if now.agents or not {*now.stores, *now.clusters} <= {*found.stores, *found.clusters}:
         raise LocalError(
-            f"an agent or a cluster has started meanwhile; nothing was removed. Stop what starts "
-            f"it, and run '{APP} uninstall' again"
+            f"a program of {APP} has started meanwhile; nothing was removed. Stop what starts it, "
+            f"and run '{APP} uninstall' again"
         )
     for item in now.data:
         left |= item.remove()

@@ -111,7 +111,7 @@ class Heartbeat:
         self._problem = ""
         """The class name of the error with which the last report failed. It is empty after a
         success."""
-        self._trouble = Trouble(_log, f"agent {peer}")
+        self._trouble = Trouble(_log, f"{'instance' if instance_of else 'agent'} {peer}")
         self._on_heard: Callable[[], object] | None = None
         self._loop = scope.every("agent-heartbeat", self._step, first_s=None)
 

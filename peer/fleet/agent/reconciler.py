@@ -189,7 +189,7 @@ class Reconciler:
         self._collect_lookups()
         decided = plan(self._observe(duties, snapshot, succeeded, now_s))
         self._memory = decided.memory
-        with self._trying("protect the placed versions"):
+        with self._trying("protect the versions that must stay"):
             self._protect(assigned, snapshot)
         self._act(decided, duties, now_s)
         self._report(assigned, decided)
@@ -367,7 +367,7 @@ class Reconciler:
         self._parts.fetches.standby = on_standby(assigned.duties, good, used)
         keep = used.union(placed.values(), good.values())
         self._parts.store.assign(keep.union(one.record.content for one in assigned.duties))
-        if keep != self._protected or "protect the placed versions" in self._problems:
+        if keep != self._protected or "protect the versions that must stay" in self._problems:
             self._protected = keep
             self._parts.store.place(keep)
 

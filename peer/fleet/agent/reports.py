@@ -7,6 +7,7 @@ from collections.abc import Container, Mapping, Sequence, Set
 from typing import Final
 
 from peer.progress import AgentProgress, Progress
+from peer.transfer.download.giving_up import NO_PEER
 from tracker_raft.fleet.protocol.agents import (
     LABELS_MAX,
     MESSAGE_BYTES_MAX,
@@ -24,6 +25,11 @@ _COMMAND: Final = f"{APP} "
 """The start of a command. The default path of a store has the same word, without the space."""
 _CUT: Final = "..."
 _NOT_PRINTABLE: Final = re.compile(r"[\x00-\x1f\x7f-\x9f\ud800-\udfff]")
+_FOR_HOSTS: Final = {
+    NO_PEER: f"{NO_PEER}. Or start an agent that has them, or push them again",
+    f"runs `{APP} get ": f"runs `{APP} path ",  # it writes no copy
+}
+"""The advice for a fleet, by the library's advice, which has none of the fleet's terms."""
 
 
 class FailureReport(AgentReport):
@@ -46,6 +52,8 @@ def failure_report(
     """Build the report that ``content`` has failed. Its text counts the attempts, so that a waiting
     client sees each new one."""
     count = f" (attempt {retries + 1})" if retries else ""
+    for plain, for_hosts in _FOR_HOSTS.items():
+        reason = reason.replace(plain, for_hosts)
     message = cut_message(reason, MESSAGE_BYTES_MAX - len(count)) + count
     report = FailureReport(content, FetchState.FAILED, message=message)
     report.code = code

@@ -310,7 +310,7 @@ class StoreLayout:
         if re.fullmatch("[1-9][0-9]{0,8}", found):
             return (
                 f"the store {self.top} has format {found}, and this release reads format {FORMAT}; "
-                f"nothing was changed. Use a newer release, or another directory with --store"
+                f"nothing was changed. Use a newer release, or another directory for the store"
             )
         return (
             f"{self.top / 'format'} has {found[:40]!a}, not the number of a format; nothing was "

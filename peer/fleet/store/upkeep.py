@@ -121,7 +121,7 @@ class Upkeep:
         ended.counts.close()
         if ended.damaged:
             _log.warning(
-                "content %s has %d damaged files, which the agent will repair: %s",
+                "content %s has %d damaged files, which will be repaired: %s",
                 ended.content.hex()[:16],
                 len(ended.damaged),
                 ", ".join(ended.damaged[:PATHS_SHOWN_MAX]),

@@ -98,7 +98,7 @@ class ListenAddress:
         if says_loopback(announced.host) and not self._location.any_local():
             _log.warning(
                 "this peer announces the loopback address %s to trackers on another machine, so "
-                "no other host can fetch from it. Set %s to an address of the network",
+                "no other machine can fetch from it. Set %s to an address of the network",
                 announced,
                 "--listen" if self.advertise is None else "--advertise",
             )

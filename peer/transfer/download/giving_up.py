@@ -22,7 +22,7 @@ TROUBLES_SHOWN_MAX = 5
 LISTEN = "with --insecure, peers behind a router could connect to this machine"
 NO_PEER = (
     "the trackers know no peer that has these files. Share them again; 'follow --seed' keeps them "
-    "served. If you run agents, start one that has them, or push them again"
+    "served"
 )
 
 

@@ -45,7 +45,7 @@ KIND: Final = "p2p-cluster authorities"
 FORMAT: Final = 1
 BYTES_MAX: Final = 1024 * 1024
 SAVE: Final = "'p2p-cluster save-authorities'"
-WITHOUT: Final = "or restore without --authorities, after which every host joins again"
+WITHOUT: Final = "or restore without --authorities, after which every user joins again"
 
 
 class SavedAuthorities(Struct, frozen=True):
@@ -287,7 +287,7 @@ def require_matching(saved: SavedAuthorities, head: BackupHead, machine: Tracker
             f"the authorities saved {saved.made} are {cause}: the backup has newer ones "
             f"({last.trackers.hex()[:16]}); nothing was done. Use a file saved after the last "
             f"'rotate-ca'; {SAVE} makes one from the directory of any tracker, even a stopped "
-            f"one. Or restore without --authorities, after which every host joins again"
+            f"one. Or restore without --authorities, after which every user joins again"
         )
     if is_named or (is_related and not head.authority):
         return

@@ -236,7 +236,7 @@ def restore(
     if node is not None and authorities is None:
         raise BadRequest(
             "--id needs --authorities FILE, the file that 'save-authorities' wrote. If you have no "
-            "such file, leave out --id; every host and user must then join again"
+            "such file, leave out --id; every user must then join again"
         )
     if authorities is not None and not secure:
         raise BadRequest("--authorities and --insecure cannot be combined; nothing was done")
@@ -369,7 +369,7 @@ def _places(
         ports.require_free(ports.LOOPBACK, places)
     except LocalError as error:
         raise LocalError(
-            f"{error.message}. Hosts look for the trackers at these addresses: stop the old "
+            f"{error.message}. Clients look for the trackers at these addresses: stop the old "
             f"cluster first, or choose others with --base-port"
         ) from None
     return places

@@ -41,7 +41,7 @@ WORST_FIRST: Final = (Severity.PROBLEM, Severity.WARNING, Severity.OK)
 NO_LEADER: Final = Headline(
     Severity.PROBLEM,
     "The trackers have no leader",
-    "Publishing and rollouts wait until a majority of trackers elects one. Transfers continue.",
+    "All changes wait until a majority of trackers elects one. Transfers continue.",
 )
 
 

@@ -162,9 +162,9 @@ class PublisherCalls(WritingCalls, NamespaceCalls):
     def tag_warning(
         self, name: str, tag: str, version: int, *, deadline_s: Duration | None = None
     ) -> str:
-        """Return why hosts would refuse ``name@tag`` if this client moved it to ``version`` now.
-        The text is empty if they should accept it, or the trackers cannot tell. Some hosts may know
-        more keys."""
+        """Return why machines would refuse ``name@tag`` if this client moved it to ``version`` now.
+        The text is empty if they should accept it, or the trackers cannot tell. Some machines may
+        know more keys."""
         if self.identity is None:
             return ""
         end, reference = self._deadline(deadline_s), f"{name}@{tag}"
@@ -181,7 +181,7 @@ class PublisherCalls(WritingCalls, NamespaceCalls):
         except P2PError:
             return ""
         if chain and not target.signature:
-            return f"hosts will refuse {reference}: v{version} is not signed"
+            return f"machines will refuse {reference}: v{version} is not signed"
         before = [publisher_lists.signatures_of(one) for one in seen]
         if dict(target.tags).get(tag) == version:  # the tag keeps its signature
             new = before[-1]
@@ -192,9 +192,9 @@ class PublisherCalls(WritingCalls, NamespaceCalls):
     def signer_refusal(
         self, name: str, tags: str | Sequence[str] = (), *, deadline_s: Duration | None = None
     ) -> str | None:
-        """Return why hosts would refuse a new version of ``name`` with ``tags`` from this client,
-        or None if nothing suggests that. The text has the command that admits the client's key, and
-        who must run it.
+        """Return why machines would refuse a new version of ``name`` with ``tags`` from this
+        client, or None if nothing suggests that. The text has the command that admits the client's
+        key, and who must run it.
 
         This is a forecast. Only a host knows which keys its user has admitted, and its trust is
         taken to be that of this client.

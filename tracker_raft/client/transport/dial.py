@@ -27,7 +27,7 @@ from tracker_raft.support.system.cancel import interrupting
 JOIN = "'p2p-cluster join TOKEN' gets a certificate, and an operator's 'invite' prints TOKEN"
 REJOIN = (
     "if it was restored without its authorities, get a TOKEN from an operator's 'invite', run "
-    "'p2p-cluster join --replace TOKEN', and restart agents and other programs"
+    "'p2p-cluster join --replace TOKEN', and restart the programs that use the cluster"
 )
 HANDSHAKE_SILENCES = 4.0
 """The time allowed for a TLS handshake, as a multiple of the silence after which a tracker is

@@ -226,7 +226,7 @@ def judge(
             expected = " or ".join(signed_by)
             others += [other for other in found if any(map(other.signer.startswith, keys))]
             what = f"{one.reference} is signed by {one.claim}; expected: {expected}"
-            cure = f"{UNTRUSTED}: this host was given other keys with --signed-by"
+            cure = f"{UNTRUSTED}: this machine was given other keys with --signed-by"
             raise _by_owner(what, one, offered, cure) or _refusal(f"{cure}. {what}", one, *others)
         if here and not keys and not _is_believed(one.signer, believed, trusts_cluster):
             signers = (other.signer for other in found)
@@ -374,7 +374,7 @@ def _by_owner(what: str, one: Known, offered: Pinned | None, cure: str = "") -> 
     if offered is None or not offered.verdict(one.signer, one.time_ms):
         return None
     owner = offered.vouchers[-1][:KEY_CHARS_MIN]
-    fetch = shell.join(["p2p-cluster", "path", one.reference, "--signed-by", owner])
+    fetch = shell.join(["p2p-cluster", "get", one.reference, "--signed-by", owner])
     cure = cure or _cure("this host's user", fetch)
     return UntrustedSigner(
         f"{cure}. {what}. {NOTHING}. It is in a list signed by key {owner}. If you know that this "

@@ -173,7 +173,7 @@ def tag_warning(
         stranger = ""
     if pinned is None:
         return stranger and (
-            f"hosts that know only key {first} for this name will refuse {reference}, which key "
+            f"machines that know only key {first} for this name will refuse {reference}, which key "
             f"{stranger} signs. As owner of the namespace, that first key can tell them all: "
             f"'p2p-cluster namespace grant {namespace} {stranger}'"
         )
@@ -182,12 +182,13 @@ def tag_warning(
         key = one.signer[:KEY_CHARS_MIN]
         if verdict is False:
             return (
-                f"hosts will refuse {reference}: key {key} signs it, and was removed from the list "
-                f"of {namespace!r}. Remove the version or tag that it signed, and make it again"
+                f"machines will refuse {reference}: key {key} signs it, and was removed from the "
+                f"list of {namespace!r}. Remove the version or tag that it signed, and make it "
+                f"again"
             )
         if verdict is None:
             return (
-                f"hosts will refuse {reference}: key {key} signs it, and is not in the list of "
+                f"machines will refuse {reference}: key {key} signs it, and is not in the list of "
                 f"{namespace!r}. An owner can add it: "
                 f"'p2p-cluster namespace grant {namespace} {key}'"
             )
@@ -195,8 +196,8 @@ def tag_warning(
     if stranger and is_older and not pinned.vouching([key for keys in known for key in keys]):
         owner = pinned.vouchers[-1][:KEY_CHARS_MIN]
         return (
-            f"hosts that knew only key {first} for this name before {namespace!r} had a list will "
-            f"refuse {reference}, until they get --signed-by {owner} once, or that first key signs "
-            f"the list as an owner"
+            f"machines that knew only key {first} for this name before {namespace!r} had a list "
+            f"will refuse {reference}, until they get --signed-by {owner} once, or that first key "
+            f"signs the list as an owner"
         )
     return ""

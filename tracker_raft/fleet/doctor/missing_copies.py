@@ -13,6 +13,7 @@ from tracker_raft.errors import NotFound, P2PError, TooFewHosts
 from tracker_raft.fleet.client.shortfalls import Shortfall, shortfalls
 from tracker_raft.fleet.client.staging_client import StagingClient
 from tracker_raft.fleet.protocol.agents import AgentState
+from tracker_raft.fleet.protocol.stores import is_instance
 from tracker_raft.support.output.hints import quoted_command
 from tracker_raft.support.output.units import first_few
 
@@ -30,12 +31,17 @@ def check_copies(client: TrackerClient) -> list[Diagnosis]:
             except NotFound:  # removed meanwhile
                 short.remove(one)
         lost = unserved(client, (one.content for one in records))
-        late = sorted({one.host for one in client.agents() if one.late_s})
+        agents = [*client.agents()]
     except P2PError as error:
         return [warning("copies", f"not checked: {error}", "an answer", "Run doctor again")]
     without = [*dict.fromkeys(one.versioned for one in records if one.content in lost)]
-    cure = _missing_hosts(client, short[0]) if short else ""
-    return [*judge_copies(short, without, is_partial=is_partial, cure=cure), *judge_late(late)]
+    late = sorted({one.host for one in agents if one.late_s})
+    has_hosts = not all(is_instance(one.host, one.peer) for one in agents)
+    # Agents leave the list an hour after their end, so missing copies alone mean a fleet too.
+    is_fleet = has_hosts or (bool(short) and not agents)
+    cure = _missing_hosts(client, short[0]) if short and is_fleet else ""
+    found = judge_copies(short, without, is_partial=is_partial, cure=cure, is_fleet=is_fleet)
+    return [*found, *judge_late(late)]
 
 
 def _missing_hosts(client: TrackerClient, short: Shortfall) -> str:
@@ -55,18 +61,28 @@ def _missing_hosts(client: TrackerClient, short: Shortfall) -> str:
 
 
 def judge_copies(
-    short: Sequence[Shortfall], without: Sequence[str], *, is_partial: bool = False, cure: str = ""
+    short: Sequence[Shortfall],
+    without: Sequence[str],
+    *,
+    is_partial: bool = False,
+    cure: str = "",
+    is_fleet: bool = True,
 ) -> Iterator[Diagnosis]:
     """Yield the findings about the versions in ``short``, which lack copies, and in ``without``,
     which no peer has. The latter are written as ``a@v3``. ``is_partial`` says that only the first
-    names were searched for them. ``cure`` is the advice if the cause is known. Pure."""
+    names were searched for them. ``cure`` is the advice if the cause is known. Without
+    ``is_fleet``, only the instances of stores keep copies, and no advice mentions agents. Pure."""
     by_version = {f"{one.name}@v{one.version}": one for one in short}
     if lost := [one for one in without if one in by_version]:
         push = quoted_command("push", "PATH", "--name", _to_type(lost))
         advice = f"{cure or 'Start the agents that held the copies'}, or run {push}"
+        if not is_fleet:
+            advice = "Start the instances that held the copies, or put the files again"
         yield problem("copies", f"nobody has {first_few(lost)}", "all copies", advice)
     if few := [str(one) for version, one in by_version.items() if version not in lost]:
         advice = "If no transfer is running, start more agents or make room in their stores"
+        if not is_fleet:
+            advice = "Start the store's instances that have stopped, or add instances or room"
         yield warning(
             "copies", first_few(few), "all copies", f"{cure}. {advice}" if cure else advice
         )
@@ -74,10 +90,9 @@ def judge_copies(
         push = quoted_command("push", "PATH", "--name", _to_type(left))
         remove = quoted_command("rm", _to_type(left))
         share = quoted_command("share", "PATH", "--name", _to_type(left))
-        advice = (
-            f"Serve it again with {share}, or remove it with {remove}. If you run agents, {push} "
-            f"stores it on them"
-        )
+        advice = f"Serve it again with {share}, or remove it with {remove}"
+        if is_fleet:
+            advice += f". If you run agents, {push} stores it on them"
         yield warning("copies", f"nobody has {first_few(left)}", "a peer that serves it", advice)
     if not short and not without:
         names = f"each of the first {CONTENTS_MAX} names" if is_partial else "each name"

@@ -45,6 +45,12 @@ def host_of(store: str, instance: str) -> str:
     return f"{store}:{instance}"
 
 
+def is_instance(host: str, peer: str) -> bool:
+    """Return whether the agent with this host name and peer id is an instance of a store."""
+    store, colon, instance = host.partition(":")
+    return bool(colon) and peer.startswith(f"{store}.{instance}.")
+
+
 def _check_numbered(what: str, value: object) -> None:
     if not isinstance(value, tuple) or len(value) > INSTANCES_MAX:
         raise BadRequest(f"{what} is {brief(value)}, expected up to {INSTANCES_MAX} pairs")

@@ -22,7 +22,7 @@ def is_wsl() -> bool:
 def for_unreached_peers() -> str:
     """Say why no listed peer can be reached, with the likelier cause first."""
     cause = (
-        "Probably the share or agent has ended, or its machine is off; start it again. "
-        "If it is running, NAT or a firewall may block both directions"
+        "Probably the program that served the files has ended, or its machine is off; start it "
+        "again. If it is running, NAT or a firewall may block both directions"
     )
     return f"{cause}. {MIRRORED}" if is_wsl() else f"{cause} (WSL 2 needs its mirrored mode)"

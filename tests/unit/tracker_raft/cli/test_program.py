@@ -36,7 +36,7 @@ def test_help_all_lists_each_command_once_under_a_task(program):
     assert "Commands:" not in shown
     listed = re.findall(r"^  ([a-z-]+)  ", shown.partition("Show this message")[2], re.MULTILINE)
     assert sorted(listed) == sorted(program.commands)
-    assert program is not main or listed[:3] == ["push", "share", "get"]
+    assert program is not main or listed.index("get") < listed.index("up") < listed.index("push")
 
 
 def test_no_command_of_a_listed_module_is_left_without_a_task():
@@ -51,7 +51,8 @@ def test_no_command_of_a_listed_module_is_left_without_a_task():
     ("word", "meant"),
     [
         ("pull", "get NAME"),
-        ("upload", "push PATH"),
+        ("upload", "share PATH"),
+        ("release", "push PATH"),
         ("seed", "share PATH"),
         ("rollback", "rollout NAME@TAG --undo"),
         ("rolback", "rollout NAME@TAG --undo"),

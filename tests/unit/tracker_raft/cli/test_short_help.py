@@ -36,7 +36,8 @@ def test_help_lists_a_few_commands_and_leads_to_all():
     text = screen("--help")
     listed = commands_in(text)
     assert listed == " ".join(FIRST_COMMANDS.values()).split()
-    assert listed[:2] == ["demo", "up"]
+    assert listed.index("share") < listed.index("join") < listed.index("up")
+    assert listed[-3:] == ["agent", "push", "place"]
     assert len(listed) <= 17
     assert f"'p2p-cluster --help-all' lists all {len(main.commands)} commands." in text
     assert CliRunner().invoke(main, [], prog_name="p2p-cluster").output == text
@@ -44,7 +45,7 @@ def test_help_lists_a_few_commands_and_leads_to_all():
 
 def test_the_program_of_the_trackers_lists_only_its_own_commands():
     text = screen("--help", program=cluster_cli.main)
-    assert commands_in(text)[:2] == ["up", "status"]
+    assert commands_in(text)[:4] == ["join", "invite", "up", "status"]
     assert "Share and fetch" not in text
 
 
@@ -64,6 +65,21 @@ def test_every_command_takes_help_all_and_none_explains_many_options_without_it(
         for path in ([name], *([name, inner] for inner in getattr(command, "commands", ()))):
             assert screen(*path, "--help-all").startswith("Usage: p2p-cluster ")
             assert len(explained_in(screen(*path, "--help"))) <= 15, path
+
+
+@pytest.mark.parametrize(
+    ("path", "more"),
+    [
+        (["rm"], "In a fleet, "),
+        (["user", "revoke"], "In a fleet, "),
+        (["namespace"], "close-mirror"),
+    ],
+)
+def test_only_help_all_has_the_fleets_part_and_help_leads_to_it(path, more):
+    short = screen(*path, "--help")
+    assert more not in short
+    assert short.endswith(f"'p2p-cluster {' '.join(path)} --help-all' shows more.\n")
+    assert more in screen(*path, "--help-all")
 
 
 def test_rare_commands_and_options_are_completed_and_suggested():

@@ -140,7 +140,7 @@ def test_an_id_and_offline_ask_no_tracker(world: World, monkeypatch) -> None:
     monkeypatch.setattr(world.trackers, "call", lambda *_, **__: pytest.fail("a tracker was asked"))
     assert world.get(world.content) == world.get(offline=True) == "one"
     for missing in ("other", "m@v2", "0" * 64, "0" * 16):
-        with pytest.raises(Unavailable, match="store of this host"):
+        with pytest.raises(Unavailable, match="this machine"):
             world.job.fetch(missing, world.directory / "none", offline=True)
     monkeypatch.setenv("P2P_OFFLINE", "1")
     with world.peer() as job:

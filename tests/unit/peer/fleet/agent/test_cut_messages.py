@@ -29,11 +29,16 @@ FULL = (
         (
             f"no peer sent anything for 30.0 s: 9 pieces are missing; {PLACE} was not created; "
             f"{NO_PEER}",
-            ("no peer sent anything", "start one that has them, or push them again"),
+            ("no peer sent anything", "start an agent that has them, or push them again"),
         ),
         (
             f"Untrusted signer: to admit it, this host's user runs {TRUST}. m is signed by "
             f"{'a' * 40}. Nothing was fetched",
+            ("Untrusted signer", TRUST),
+        ),
+        (
+            f"Untrusted signer: to admit it, this host's user runs {TRUST.replace('path', 'get')}. "
+            f"m is signed by {'a' * 40}. Nothing was fetched",
             ("Untrusted signer", TRUST),
         ),
         (
