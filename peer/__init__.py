@@ -8,6 +8,7 @@ through which peers find each other. ::
     with share("model.bin", "models/a", trackers=["127.0.0.1:7000"]):  # served during the block
         fetch("models/a", "copy.bin", trackers=["127.0.0.1:7000"])
 
+:func:`send` and :func:`receive` hand files over without a cluster.
 :func:`follow` fetches each new version, and :func:`open` reads a file while it arrives. A
 :class:`Peer` has the same calls, and keeps its connections between them. :class:`AsyncPeer` is for
 asyncio. A :class:`Store` keeps replicated files inside a service. :func:`push` and :func:`path` are
@@ -38,6 +39,7 @@ Read the core in this order, from the lowest layer up:
 * :mod:`.peer` has :class:`Peer` and its methods. :mod:`.assembly` builds and closes its parts.
 * :mod:`.api` has :func:`share`, :func:`fetch` and the other functions. :mod:`.following` keeps a
   destination at the newest version.
+* :mod:`.sending` has :func:`send` and :func:`receive`, which bring their own tracker.
 * :mod:`.async_peer` has :class:`AsyncPeer`, for asyncio.
 * :mod:`.cli` has the commands.
 
@@ -89,6 +91,10 @@ if TYPE_CHECKING:
     from peer.peer import Peer as Peer
     from peer.progress import Fetched as Fetched
     from peer.progress import Progress as Progress
+    from peer.sending.offer import Sending as Sending
+    from peer.sending.receiver import Received as Received
+    from peer.sending.receiver import receive as receive
+    from peer.sending.sender import send as send
     from peer.transfer.announce.publishing import Shared as Shared
     from peer.transfer.download.downloader import Download as Download
     from peer.transfer.download.errors import Cancelled as Cancelled
@@ -117,6 +123,9 @@ else:
             "peer.origins.pushing.urls": "PublishedArtifact",
             "peer.peer": "Peer",
             "peer.progress": "Fetched Progress",
+            "peer.sending.offer": "Sending",
+            "peer.sending.receiver": "Received receive",
+            "peer.sending.sender": "send",
             "peer.transfer.announce.publishing": "Shared",
             "peer.transfer.download.downloader": "Download",
             "peer.transfer.download.errors": "Cancelled NoSource",

@@ -12,6 +12,8 @@ from tracker_raft.cli.program import Commands, Program, Task
 from tracker_raft.support.system.linux_only import IN_WSL
 
 ROWS: Final = (
+    (Task.FILES, "peer.cli.send", "send"),
+    (Task.FILES, "peer.cli.receive", "receive"),
     (Task.FILES, "peer.fleet.cli.push", "push"),
     (Task.FILES, "peer.cli.share", "share"),
     (Task.FILES, "peer.cli.transfer", "get"),

@@ -111,6 +111,8 @@ class Destinations:
 
     def with_records(self, request: ResolvedRequest) -> ResolvedRequest:
         """Return the request with what this user has recorded about its destination."""
+        if not request.records:
+            return request
         place, options, record = request.destination, request.options, request.record
         options = replace(options, owned=self.ownership(request))
         is_large = record is not None and (

@@ -12,6 +12,7 @@ from contextlib import ExitStack, suppress
 from pathlib import Path
 
 import pytest
+from waiting import wait_until
 
 WINE = Path(__file__).parents[2] / ".ci/wine"
 WAIT_S = 240.0
@@ -112,3 +113,16 @@ def test_a_live_folder_goes_to_windows_and_back(machines):
     del files["données/large"]
     assert arrives(returned, files | {"moved": LARGE, "notes.txt": b"edited", "of windows": b"new"})
     assert "nul.txt" in windows.log("follow")
+
+
+def test_a_folder_is_sent_to_windows_and_back(machines):
+    files = {"notes.txt": b"a\r\nb\n\x1a", "données/large": LARGE}
+    write(machines[0].top / "sent", files)
+    for (one, other), path in zip((machines, machines[::-1]), ("sent", "sent2"), strict=True):
+        sender = one.start("send", path, "--listen", "127.0.0.1")
+        wait_until(lambda one=one: "works only" in one.log("send"), "the token", WAIT_S)
+        other.run(
+            "receive", re.search(r"p2p\+send://[^\s']+", one.log("send"))[0], "-o", f"{path}2"
+        )
+        assert sender.wait(WAIT_S) == 0
+        assert arrives(other.top / f"{path}2", files)

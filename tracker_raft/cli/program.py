@@ -21,7 +21,7 @@ from tracker_raft.support.system.linux_only import require_linux
 from tracker_raft.support.system.native import processes
 from tracker_raft.support.system.streams import as_text
 
-_TAKE_TOKENS: Final = "join", "node"
+_TAKE_TOKENS: Final = "join", "node", "receive"
 """The commands that take a join token. Any other would repeat it in its error."""
 
 

@@ -22,7 +22,7 @@ from tracker_raft.errors import BadRequest
 from tracker_raft.identity.credentials import ADDRESSES_MAX as ADDRESSES_MAX
 from tracker_raft.identity.signer_trust import SignerTrust
 from tracker_raft.protocol.access import LINE_CHARS_MAX as LINE_CHARS_MAX
-from tracker_raft.support.join_scheme import JOIN_SCHEME
+from tracker_raft.support.join_scheme import JOIN_SCHEME, check_no_send_token
 
 SCHEME = JOIN_SCHEME
 SECRET_BYTES = 20
@@ -61,6 +61,7 @@ class JoinToken:
     def parse(cls, text: str) -> Self:
         """Parse a token, which may be quoted or wrapped. Further lines of text around it are
         ignored. Raises :class:`BadRequest`, which never shows the secret."""
+        check_no_send_token(text)
         line = text if len(text) > TEXT_CHARS_MAX else _unwrapped(text)
         if len(line) > LINE_CHARS_MAX:
             raise BadRequest(f"join token of {len(line)} characters, limit {LINE_CHARS_MAX}")

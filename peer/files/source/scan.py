@@ -116,6 +116,11 @@ def hashed(
     return _manifest_of(listing, piece_bytes, _cancellable(progress), None, cache, rehash, known)
 
 
+def hashed_once(listing: Listing, progress: HashProgress | None) -> Scanned:
+    """Hash as :func:`hashed` does, but neither read nor write the hash cache."""
+    return _manifest_of(listing, None, _cancellable(progress), None, None, False)
+
+
 def hashed_where_possible(
     listing: Listing,
     rehash: bool,

@@ -62,6 +62,8 @@ class FetchRequest:
     """Whether an update may destroy every file at the destination, and not only fetched ones."""
     is_stored: bool = False
     """Whether the destination belongs to this library, so that nothing is recorded about it."""
+    records: bool = True
+    """Whether to record what is written, which only later updates need."""
     known: FileRecord | None = None
     """The verified version that ``name`` just resolved to. It is used if retention has dropped it
     since, and saves the look-up of a content id."""

@@ -51,7 +51,7 @@ from tracker_raft.identity.join_token import ADDRESSES_MAX, JoinToken
 from tracker_raft.identity.locking import locked
 from tracker_raft.identity.principal import AccessRole
 from tracker_raft.identity.protection import offer
-from tracker_raft.protocol.access import Enroll
+from tracker_raft.protocol.access import Enroll, RenewCertificate
 from tracker_raft.protocol.failure_phrases import LAPSED, NOTHING_ISSUED
 from tracker_raft.protocol.operation import Operation
 from tracker_raft.protocol.trackers import Ping
@@ -64,6 +64,10 @@ JOIN_S = 20.0
 MOVED_S = 3.0
 """The time in which trackers must answer at new addresses, for a user who has joined already."""
 PAUSE_S = 0.2
+
+
+class OtherAuthority(Forbidden):
+    """The trackers at the addresses of a join token belong to another cluster."""
 
 
 class Joined(Enum):
@@ -203,6 +207,25 @@ def join_cluster(
     """
     with locked(directory):
         return _enroll(line, directory, _next_key(directory), name, Deadline(deadline_s), tracker)
+
+
+def join_with_key(
+    line: JoinToken, directory: Path, key: bytes, name: str, deadline_s: float
+) -> Credentials:
+    """Join as :func:`join_cluster`, with a given ``key``, into a directory of this process."""
+    return _enroll(line, directory, key, name, Deadline(deadline_s))
+
+
+def rejoin(line: JoinToken, directory: Path, key: bytes, deadline_s: float) -> Credentials:
+    """Get the credentials of a ``key`` that has joined before, without using the token. Raises
+    :class:`Forbidden` if the cluster refuses that key, and otherwise as :func:`join_cluster`."""
+    with LATE_IMPORT:
+        from tracker_raft.identity.authority import request_for  # as in _next_key
+    operation = RenewCertificate(request_for(key))
+    reply, _ = _call(line, operation, Deadline(deadline_s))
+    files = read_reply(operation, reply, lambda body: _files_of(body, line.trackers))
+    credentials.install(directory, {credentials.KEY: key, **files})
+    return Credentials(directory)
 
 
 def join_instead(line: JoinToken, directory: Path, name: str) -> tuple[Credentials, Joined]:
@@ -347,7 +370,7 @@ def _authority(line: JoinToken, deadline: Deadline, config: ClientConfig) -> byt
                     return authority
             others.append(str(address))
         if others:
-            raise Forbidden(
+            raise OtherAuthority(
                 f"{', '.join(others)}: another authority than that of the join token; the secret "
                 f"was not sent. If the cluster has replaced its authorities since, ask an "
                 f"operator for a new token. Otherwise this is another cluster, or an attacker is "

@@ -1,0 +1,88 @@
+"""Lets a receiver into the sender's cluster, and says why that fails in the terms of ``send``."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Final
+
+from peer.sending.kept_key import KeptKey
+from peer.transfer.download.errors import NoSource
+from tracker_raft.client.trust.joining import OtherAuthority, join_with_key, rejoin
+from tracker_raft.errors import Forbidden, NoTracker
+from tracker_raft.identity.authority import new_key
+from tracker_raft.identity.join_token import JoinToken
+from tracker_raft.identity.own_clusters import own_name
+from tracker_raft.support.system import real_time as time
+
+JOIN_S: Final = 8.0
+FREED_S: Final = 2.0
+"""A refused token is tried for this long, because the sender may be freeing a place."""
+PAUSE_S: Final = 0.1
+
+
+def folders_of(dest: str | os.PathLike[str] | None) -> list[Path]:
+    """Return where an earlier receiver with this destination may have left its key."""
+    if dest is None:
+        return [Path()]
+    place = Path(os.path.abspath(dest))  # noqa: PTH100 resolve() would follow links
+    return [*dict.fromkeys([place.parent, place, Path(os.path.realpath(place)).parent, Path()])]
+
+
+def enter(line: JoinToken, directory: Path, kept: KeptKey, folders: Sequence[Path]) -> bytes:
+    """Put credentials into ``directory``, and return their key."""
+    if (key := kept.find(folders)) is not None:
+        try:
+            rejoin(line, directory, key, JOIN_S)
+        except OtherAuthority:
+            raise
+        except Forbidden:  # it has given its place back
+            kept.remove()
+        else:
+            return key
+    key, until_s = new_key(), time.monotonic() + FREED_S
+    while True:
+        try:
+            join_with_key(line, directory, key, own_name(), JOIN_S)
+        except OtherAuthority:
+            raise
+        except Forbidden:
+            if time.monotonic() > until_s:
+                raise Forbidden(
+                    "this token is used up or mistyped; nothing was fetched. If you have begun to "
+                    "receive with it, repeat that with the same destination. Otherwise ask the "
+                    "sender to run 'send' again, with --to N for several receivers"
+                ) from None
+            time.sleep(PAUSE_S)
+        else:
+            return key
+
+
+@contextmanager
+def naming_the_route(line: JoinToken) -> Iterator[None]:
+    """Word the errors of a cluster for a user who knows only a sender."""
+    place = line.trackers[0]
+    route = (
+        f"Either 'send' has ended, or this machine cannot reach ports {place.port} and "
+        f"{place.port + 1} of {place.host}. There is no relay: both machines need a route, as in "
+        f"one network or VPN, and the sender's firewall must let those ports in"
+    )
+    try:
+        yield
+    except OtherAuthority:
+        raise Forbidden(
+            f"the 'send' of this token has ended, and another one runs at {place}; nothing was "
+            f"fetched. Ask the sender for the new token"
+        ) from None
+    except NoTracker as error:
+        raise NoTracker(
+            f"the sender does not answer. {route}. 'send --listen HOST' chooses another of its "
+            f"addresses"
+        ) from error
+    except NoSource as error:
+        raise NoSource(
+            f"nothing more comes from the sender. {route}. Repeat the command to continue; a new "
+            f"token for the same files continues too"
+        ) from error
