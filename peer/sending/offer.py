@@ -13,10 +13,11 @@ from typing import Final
 from peer.peer import Peer
 from peer.sending import receipts, send_token
 from peer.sending.admissions import Admissions
+from peer.tasks import Scope
 from peer.transfer.download.errors import Cancelled
-from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.errors import NotFound, OutcomeUnknown, P2PError, Unavailable
 from tracker_raft.identity.join_token import JoinToken
+from tracker_raft.node.tracker_node import TrackerNode
 from tracker_raft.protocol.access import TOKEN_TTL_MAX_MS, AddToken
 from tracker_raft.protocol.roles import AccessRole
 from tracker_raft.support.arguments import Duration, checked, in_seconds
@@ -102,38 +103,38 @@ class Sending:
 
 
 class Doorman:
-    """Admits the receivers of a :class:`Sending` and takes their receipts, in a thread."""
+    """Admits the receivers of a :class:`Sending` and takes their receipts, until it is closed."""
 
     def __init__(
         self,
         sending: Sending,
-        client: TrackerClient,
+        node: TrackerNode,
         token: JoinToken,
         on_event: Callable[[str], object],
     ) -> None:
-        self._sending, self._client, self._token, self._on_event = sending, client, token, on_event
-        self._admissions, self._closing = sending._admissions, threading.Event()
+        self._sending, self._node, self._token, self._on_event = sending, node, token, on_event
+        self._client, self._admissions = sending._peer.client, sending._admissions
         self._revoked, self._renew_s = 0, time.monotonic() + RENEW_S
-        self._thread = threading.Thread(target=self._run, name="send", daemon=True)
-        self._thread.start()
+        self._scope = Scope()
+        self._scope.every("send", self._step)
 
     def close(self) -> None:
-        self._closing.set()
-        self._thread.join()
+        self._scope.close()
+        if not self._sending._has_ended:
+            self._step(0.0)  # a receipt may have come just now
         self._sending._end(Cancelled("the sender has stopped before all receivers had the files"))
 
-    def _run(self) -> None:
-        try:
-            while not self._admissions.is_done:
-                is_last = self._closing.wait(LOOK_S)
-                with suppress(Unavailable, OutcomeUnknown):  # as after this machine has slept
-                    self._look()
-                if is_last:
-                    break
-            if self._admissions.is_done:
-                self._sending._end(self._admissions.failure())
-        except P2PError as error:
-            self._sending._end(error)
+    def _step(self, _now_s: float) -> float | None:
+        if self._node.error is None:
+            with suppress(Unavailable, OutcomeUnknown):  # as after this machine has slept
+                self._look()
+        if self._admissions.is_done:
+            self._sending._end(self._admissions.failure())
+        elif self._node.error is not None:
+            self._sending._end(self._node.error)
+        else:
+            return LOOK_S
+        return None
 
     def _look(self) -> None:
         waiting = receipts.waiting(self._client)

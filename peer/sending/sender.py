@@ -103,5 +103,5 @@ def send(
             on_withdrawn=withdrawn,
             meta=meta,
         )
-        with closing(Doorman(sending, peer.client, token, on_event or str)):
+        with closing(Doorman(sending, node, token, on_event or str)):
             yield sending

@@ -22,7 +22,8 @@ HELP_ALL_NAME: Final = "help_all"
 """The name under which click parses :data:`HELP_ALL`."""
 
 FIRST_COMMANDS: Final = {
-    "Share and fetch": "share get follow ls",
+    "Hand files over": "send receive",
+    "Share and fetch in a cluster": "share get follow ls",
     "Work with others": "join invite",
     "Run a cluster on this machine": "up status down demo",
     "Check and clean up": "doctor uninstall",

@@ -67,7 +67,8 @@ PAUSE_S = 0.2
 
 
 class OtherAuthority(Forbidden):
-    """The trackers at the addresses of a join token belong to another cluster."""
+    """The trackers at the addresses of a join token belong to another cluster. A repeat helps only
+    with a token of that one."""
 
 
 class Joined(Enum):
