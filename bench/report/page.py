@@ -38,7 +38,7 @@ GROUPS = {
     FIRST: tuple(GLANCE),
     "A hanging disk": ("hanging-disk",),
     "A store inside a service": ("store-20000",),
-    "One download": ("capped-flows", "far-seeder", "memory"),
+    "One download": ("capped-flows", "far-seeder", "memory", "send"),
     "New versions": ("step", "deltas", "data-set"),
     "Fleets": (
         *("swarm", "swarm-16", "swarm-16-slow", "swarm-32"),
