@@ -39,7 +39,6 @@ Read the core in this order, from the lowest layer up:
 * :mod:`.peer` has :class:`Peer` and its methods. :mod:`.assembly` builds and closes its parts.
 * :mod:`.api` has :func:`share`, :func:`fetch` and the other functions. :mod:`.following` keeps a
   destination at the newest version.
-* :mod:`.sending` has :func:`send` and :func:`receive`, which bring their own tracker.
 * :mod:`.async_peer` has :class:`AsyncPeer`, for asyncio.
 * :mod:`.cli` has the commands.
 
@@ -62,6 +61,10 @@ if TYPE_CHECKING:
     from peer.api.functions import open as open
     from peer.api.functions import path as path
     from peer.api.functions import share as share
+    from peer.api.sending.offer import Sending as Sending
+    from peer.api.sending.receiver import Received as Received
+    from peer.api.sending.receiver import receive as receive
+    from peer.api.sending.sender import send as send
     from peer.async_peer import AsyncFile as AsyncFile
     from peer.async_peer import AsyncPeer as AsyncPeer
     from peer.content.manifest import FileEntry as FileEntry
@@ -91,10 +94,6 @@ if TYPE_CHECKING:
     from peer.peer import Peer as Peer
     from peer.progress import Fetched as Fetched
     from peer.progress import Progress as Progress
-    from peer.sending.offer import Sending as Sending
-    from peer.sending.receiver import Received as Received
-    from peer.sending.receiver import receive as receive
-    from peer.sending.sender import send as send
     from peer.transfer.announce.publishing import Shared as Shared
     from peer.transfer.download.downloader import Download as Download
     from peer.transfer.download.errors import Cancelled as Cancelled
@@ -123,9 +122,9 @@ else:
             "peer.origins.pushing.urls": "PublishedArtifact",
             "peer.peer": "Peer",
             "peer.progress": "Fetched Progress",
-            "peer.sending.offer": "Sending",
-            "peer.sending.receiver": "Received receive",
-            "peer.sending.sender": "send",
+            "peer.api.sending.offer": "Sending",
+            "peer.api.sending.receiver": "Received receive",
+            "peer.api.sending.sender": "send",
             "peer.transfer.announce.publishing": "Shared",
             "peer.transfer.download.downloader": "Download",
             "peer.transfer.download.errors": "Cancelled NoSource",

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import click
 
+from peer.api.sending import receiver, send_token
 from peer.cli.checks import checked
 from peer.cli.display import ProgressDisplay
 from peer.cli.options import output_option
 from peer.content.file_filter import compile_patterns
 from peer.limits import PeerLimits
-from peer.sending import receiver, send_token
 from tracker_raft.cli.common import emit_json, json_option
 from tracker_raft.cli.value_types import RATE, time_option
 from tracker_raft.errors import BadRequest

@@ -8,12 +8,12 @@ from typing import Final
 
 import click
 
+from peer.api.sending import sender
+from peer.api.sending.offer import Sending
+from peer.api.sending.station import hosts_of_this_machine
 from peer.cli.display import progress
 from peer.cli.publishing import print_dry_run, selection_options
 from peer.files.source.selection import Selection
-from peer.sending import sender
-from peer.sending.offer import Sending
-from peer.sending.station import hosts_of_this_machine
 from tracker_raft.cli.common import APP, emit_json, given_path, json_option
 from tracker_raft.cli.value_types import RATE
 from tracker_raft.support.net.own_addresses import says_loopback

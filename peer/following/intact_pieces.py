@@ -27,10 +27,11 @@ from peer.content.editing import Splice, spliced
 from peer.content.manifest import FileEntry, Kind, Manifest, parents_of, path_of
 from peer.content.paths import entries_within, entry_at, has_files_below, numbers_of
 from peer.files.deliveries.inventory import Inventory
-from peer.files.open_files import OpenFiles, fill
+from peer.files.open_files import OpenFiles
 from peer.files.source.changing_files import ChangingFiles, Hashed
 from peer.files.source.exclusions import Exclusions
 from peer.files.source.hash_cache import size_in, stamps_of
+from peer.files.source.piecewise import Piecewise
 from peer.files.source.scan import Scanned, SourceFile
 from peer.sharing.versions import AGAIN_BYTES_S
 from peer.support.file_buffer import file_buffer
@@ -38,7 +39,6 @@ from peer.tasks.directory_watch import DirectoryWatch
 from peer.transfer.announce.file_monitor import IDLE_FILES_PER_S
 from tracker_raft.errors import LocalError
 from tracker_raft.support.system import real_time as time
-from tracker_raft.support.system.native import files as fs
 from tracker_raft.support.system.native import stamps as stats
 from tracker_raft.support.system.native.paths import confined
 
@@ -255,15 +255,12 @@ def _hashed(source: SourceFile, piece_bytes: int, stopped: Callable[[], bool]) -
     """Hash the first ``source.size`` bytes of a file, or return None if they cannot be read."""
     buffer, digests = file_buffer(min(source.size, piece_bytes)), []
     try:
-        fd = fs.open(source.path, source.flags)
-        try:
+        with Piecewise(source) as file:
             for offset in range(0, source.size, piece_bytes):
                 if stopped():
                     return None
-                fill(fd, piece := buffer[: source.size - offset], offset)
+                file.fill(piece := buffer[: source.size - offset], offset)
                 digests.append(hashlib.sha256(piece).digest())
-        finally:
-            os.close(fd)
     except LocalError, OSError:
         return None
     return Hashed(source.size, piece_bytes, b"".join(digests))

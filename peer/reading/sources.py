@@ -27,7 +27,7 @@ def open_stored(source: SourceFile) -> int | None:
     """Open a stored file, and return its descriptor. None means that the file was removed, or that
     somebody wrote to it through a hard link."""
     try:
-        fd = fs.open(source.path, source.flags)
+        fd = fs.open(source.path, source.flags & ~fs.GIVES_WAY)  # its caller may keep it for long
     except FileNotFoundError:
         return None
     except OSError as error:

@@ -7,24 +7,21 @@ only after so much has changed that a restart after a crash would cost far more 
 from __future__ import annotations
 
 import hashlib
-import os
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
 from typing import Final
 
 from peer.content.manifest import FileEntry, Kind, Manifest, Symlink, piece_bytes_for
 from peer.content.paths import numbers_of
-from peer.files.open_files import fill
 from peer.files.source import hash_cache, scan
 from peer.files.source.changing_files import Hashed
 from peer.files.source.hash_cache import CONTENT_BYTES_MIN, Remembered, is_settled, stamps_of
 from peer.files.source.listing import ListedFile, Listing, SourceFile
+from peer.files.source.piecewise import Piecewise
 from peer.files.source.writers import Writers
 from peer.sharing.settling import EMPTY, Entry
 from peer.support.file_buffer import file_buffer
 from tracker_raft.errors import LocalError
 from tracker_raft.support.system import real_time as time
-from tracker_raft.support.system.native import files as fs
-from tracker_raft.support.system.native import stamps as stats
 
 SAVE_RATIO: Final = 100
 """The cache is written once the changed files have this many times the bytes of the manifest."""
@@ -73,17 +70,14 @@ class Hashes:
         piece_bytes, began_ns = self.scanned.manifest.piece_bytes, time.time_ns()
         buffer, digests, size = file_buffer(min(source.size, piece_bytes)), [], 0
         try:
-            fd = fs.open(source.path, source.flags)
-            try:
-                Writers().note(source, fd)
+            with Piecewise(source) as file:
+                Writers().note(source, file.fd)
                 while size < source.size and not stopped():
                     piece = buffer[: source.size - size]
-                    fill(fd, piece, size)
+                    file.fill(piece, size)
                     digests.append(hashlib.sha256(piece).digest())
                     size += len(piece)
-                stamps = stamps_of(stats.status(fd))
-            finally:
-                os.close(fd)
+                stamps = stamps_of(file.status())
         except LocalError:  # it has become shorter
             stamps = b""
         except OSError:

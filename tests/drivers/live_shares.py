@@ -11,6 +11,7 @@ from reports import all_reported
 
 import peer
 from peer.assembly.fetching_peer import parts_of
+from peer.files.source import piecewise
 from peer.sharing import change_finder, record_places, versions, watcher
 from peer.sharing.live import beginning, policy, reading
 from peer.tasks import directory_watch, path_events
@@ -46,7 +47,7 @@ class LiveShare:
         run = watcher.Watcher._run
         monkeypatch.setattr(watcher.Watcher, "_run", lambda o: o._make_policy.is_live or run(o))
         monkeypatch.setattr(watcher.Watcher, "start", self._noting(watcher.Watcher.start))
-        monkeypatch.setattr(reading, "fill", self._counting(reading.fill))
+        monkeypatch.setattr(piecewise, "fill", self._counting(piecewise.fill))
         for name in ("open", "scandir"):
             monkeypatch.setattr(os, name, self._refusing(getattr(os, name)))
         monkeypatch.setattr(os, "access", lambda path, _, **__: self._may_read(path))

@@ -116,6 +116,8 @@ class Guarded(click.Group):
     def _hint(self, error: Exception, ctx: click.Context) -> str:
         """A sentence that names a helpful command of this group; empty if there is none."""
         command = ctx.invoked_subcommand
+        if command in ("send", "receive"):  # their users have no cluster
+            return ""
         if isinstance(error, Forbidden):
             if command in OF_PEERS or CLUSTER_MEANT not in ctx.meta or DATA_DIR_USED in ctx.meta:
                 return ""

@@ -8,4 +8,5 @@
    later whether the path still matches, and :mod:`.disks` whether it lies on the same disk.
 3. :mod:`.shared_files` reads pieces for other peers. :mod:`.changing_files` does so while people
    edit the files, and asks :mod:`.exclusions` whether an ignore file has changed.
+   :mod:`.piecewise` reads a whole file without holding other programs up.
 """

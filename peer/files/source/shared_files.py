@@ -16,6 +16,7 @@ from peer.content.pieces import Span
 from peer.content.ranges import Ranges
 from peer.files.open_files import OpenFiles, fill
 from peer.files.source.hash_cache import stamps_of
+from peer.files.source.piecewise import Piecewise
 from peer.files.source.scanned import Scanned, SourceFile
 from tracker_raft.errors import Busy, Damaged, LocalError, P2PError
 from tracker_raft.support.system.descriptors import SHORT
@@ -176,27 +177,21 @@ class SharedFiles:
         touched meanwhile, since a restore sets mode and times last."""
         source, manifest = self._sources[file], self.manifest
         try:
-            fd = fs.open(source.path, source.flags)
-        except OSError:
-            return False
-        try:
-            status = stats.status(fd)
-            stamps = stamps_of(status)
-            if not stat.S_ISREG(status.st_mode) or status.st_size != source.size:
-                return False
-            run = manifest.pieces.pieces_of(file)
-            for span in manifest.pieces.spans(run.first, run.count) if run.count else ():
-                piece = memoryview(bytearray(span.length))
-                fill(fd, piece, span.offset)
-                digest = hashlib.sha256(piece).digest()
-                if stopped() or digest != manifest.hash_of(file, span.piece_of_file):
+            with Piecewise(source) as opened:
+                status = opened.status()
+                stamps = stamps_of(status)
+                if not stat.S_ISREG(status.st_mode) or status.st_size != source.size:
                     return False
-            if stamps_of(stats.status(fd)) != stamps:
-                return None
+                run = manifest.pieces.pieces_of(file)
+                for span in manifest.pieces.spans(run.first, run.count) if run.count else ():
+                    opened.fill(piece := memoryview(bytearray(span.length)), span.offset)
+                    digest = hashlib.sha256(piece).digest()
+                    if stopped() or digest != manifest.hash_of(file, span.piece_of_file):
+                        return False
+                if stamps_of(opened.status()) != stamps:
+                    return None
         except LocalError, OSError:
             return False
-        finally:
-            os.close(fd)
         source.mtime_ns, source.stamps = status.st_mtime_ns, stamps
         return True
 

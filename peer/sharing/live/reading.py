@@ -8,7 +8,6 @@ Without a reference, all its bytes are new.
 from __future__ import annotations
 
 import hashlib
-import os
 from collections.abc import Callable, Generator, Iterator
 from typing import Final
 
@@ -16,15 +15,14 @@ from msgspec import Struct
 
 from peer.content.pieces import HASH_BYTES
 from peer.files.holes import is_hole, zero_hash
-from peer.files.open_files import fill
 from peer.files.source.changing_files import Hashed
 from peer.files.source.hash_cache import is_settled, stamps_of
+from peer.files.source.piecewise import Piecewise
 from peer.files.source.writers import Writers
 from peer.sharing.live.pending_changes import Order, Reading
 from peer.support.file_buffer import file_buffer
 from tracker_raft.errors import LocalError
 from tracker_raft.support.system import real_time as time
-from tracker_raft.support.system.native import files as fs
 from tracker_raft.support.system.native import stamps as stats
 
 FILE_COST_BYTES: Final = 32 * 1024
@@ -100,16 +98,13 @@ def _steps(order: Order, piece_bytes: int) -> Steps:
     whole, rest = divmod(reference.size, piece_bytes) if reference else (0, 0)
     buffer, early, hashes, cut = file_buffer(min(source.size, piece_bytes)), b"", b"", b""
     try:
-        fd = fs.open(source.path, source.flags)
-        try:
-            Writers().note(source, fd)
+        with Piecewise(source) as file:
+            Writers().note(source, file.fd)
             if order.is_growing:
-                early, _ = yield from _hashes(fd, buffer, whole * piece_bytes, source.size, 0)
+                early, _ = yield from _hashes(file, buffer, whole * piece_bytes, source.size, 0)
             end = reference.size if reference and rest else 0
-            hashes, cut = yield from _hashes(fd, buffer, 0, source.size, end)
-            stamps = stamps_of(stats.status(fd))
-        finally:
-            os.close(fd)
+            hashes, cut = yield from _hashes(file, buffer, 0, source.size, end)
+            stamps = stamps_of(file.status())
     except LocalError, FileNotFoundError, NotADirectoryError:  # the next look finds out why
         return Reading()
     except OSError as error:
@@ -122,19 +117,20 @@ def _steps(order: Order, piece_bytes: int) -> Steps:
 
 
 def _hashes(
-    fd: int, buffer: memoryview, start: int, end: int, cut: int
+    file: Piecewise, buffer: memoryview, start: int, end: int, cut: int
 ) -> Generator[int, None, tuple[bytes, bytes]]:
     """Return the joined hashes of the pieces from ``start`` to ``end``, and the hash of the piece
     that would end at ``cut``."""
-    digests, cut_hash, status = [], b"", stats.status(fd)
+    digests, cut_hash, status = [], b"", file.status()
     is_sparse = stats.used_bytes(status) < status.st_size
     for offset in range(start, end, len(buffer)):
         piece = buffer[: end - offset]
         is_cut = offset < cut < offset + len(piece)
-        if is_sparse and not is_cut and is_hole(fd, offset, len(piece)):
+        if is_sparse and not is_cut and is_hole(file.fd, offset, len(piece)):
+            file.rest()
             digests.append(zero_hash(len(piece)))
         else:
-            fill(fd, piece, offset)
+            file.fill(piece, offset)
             digests.append(hashlib.sha256(piece).digest())
         if is_cut:
             cut_hash = hashlib.sha256(piece[: cut - offset]).digest()

@@ -6,6 +6,7 @@ import socket
 import tempfile
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import nullcontext
 
 import pytest
 from ports import free_pair
@@ -13,8 +14,15 @@ from waiting import LIMIT_S, wait_until
 
 import peer
 import tracker_raft
-from peer.sending import entering, offer, receipts
-from tracker_raft.errors import BadRequest, Forbidden, LocalError, NoTracker, Refused
+from peer.api.sending import entering, offer, receipts
+from tracker_raft.errors import (
+    BadRequest,
+    Forbidden,
+    LocalError,
+    NoTracker,
+    OutcomeUnknown,
+    Refused,
+)
 from tracker_raft.support.system.native import files, processes
 
 pytestmark = pytest.mark.full
@@ -115,7 +123,7 @@ def test_a_hidden_name_needs_the_word_of_the_receiver(tmp_path):
     (tmp_path / ".zshenv").write_text("echo")
     with send(tmp_path / ".zshenv") as sending:
         for dest in None, ".", "./":
-            with pytest.raises(LocalError, match="hidden name"):
+            with pytest.raises(LocalError, match="hidden or unusual name"):
                 peer.receive(sending.token, dest)
         assert files_in(tmp_path / "here") == {}
         assert peer.receive(sending.token, ".zshenv").path.read_text() == "echo"
@@ -135,6 +143,59 @@ def test_an_interrupted_receiver_keeps_its_place_and_resumes(photos, tmp_path, m
     assert files_in(tmp_path / "one") == {f"copy/{path}": data for path, data in FILES.items()}
 
 
+@pytest.mark.parametrize("step", ["join_with_key", "lookup", "give"])
+def test_a_lost_answer_costs_no_place(photos, monkeypatch, step):
+    owner = {"join_with_key": entering, "lookup": tracker_raft.TrackerClient, "give": receipts}[
+        step
+    ]
+    real = getattr(owner, step)
+
+    def lost(*given):
+        if step != "give":
+            real(*given)
+        raise OutcomeUnknown("lost")
+
+    with send(photos) as sending:
+        with monkeypatch.context() as patch:
+            patch.setattr(owner, step, lost)
+            with nullcontext() if step == "give" else pytest.raises(NoTracker):
+                assert not peer.receive(sending.token).is_confirmed
+        assert not sending.wait(0)
+        assert peer.receive(sending.token).is_confirmed
+        assert sending.wait(LIMIT_S)
+    assert os.listdir() == ["photos"]  # noqa: PTH208
+
+
+def test_an_interrupt_before_the_first_piece_costs_no_place(photos):
+    stop = threading.Event()
+    with send(photos) as sending:
+        with pytest.raises(peer.Cancelled):
+            stops = {"cancel": stop, "progress": lambda now: sending.bytes_sent and stop.set()}
+            peer.receive(sending.token, down_bytes_s="20k", **stops)
+        assert peer.receive(sending.token).is_confirmed
+        assert sending.wait(LIMIT_S)
+
+
+def test_another_destination_takes_the_place_of_an_interrupted_one(photos):
+    with send(photos) as sending:
+        interrupted(sending.token, "first")
+        peer.receive(sending.token, "second")
+        assert sending.wait(LIMIT_S)
+    assert os.listdir() == ["second"]  # noqa: PTH208
+
+
+def test_who_repeats_the_command_counts_once(photos):
+    events = []
+    with send(photos, to=2, on_event=events.append) as sending:
+        peer.receive(sending.token)
+        wait_until(lambda: sending.received, "the first receipt")
+        peer.receive(sending.token)
+        wait_until(lambda: "does not count again" in events[-1], "the second receipt")
+        assert not sending.wait(0)
+        peer.receive(sending.token, "other")
+        assert sending.wait(LIMIT_S)
+
+
 def test_a_new_token_continues_and_clears_the_old_key(photos, tmp_path, monkeypatch):
     listen = f"127.0.0.1:{free_pair()}"
     with send(photos, listen=listen) as first:
@@ -142,7 +203,7 @@ def test_a_new_token_continues_and_clears_the_old_key(photos, tmp_path, monkeypa
     with pytest.raises(peer.Cancelled):
         first.wait()
     with monkeypatch.context() as patch, pytest.raises(NoTracker, match="no relay"):
-        patch.setattr(entering, "JOIN_S", 0.3)
+        patch.setattr(entering, "REACH_S", 0.3)
         peer.receive(first.token)
     with send(photos, listen=listen) as second:
         with pytest.raises(Forbidden, match="new token"):
@@ -206,7 +267,7 @@ def test_credentials_are_refused_as_by_a_share(photos):
 @pytest.mark.parametrize("offset", [0, 1])
 def test_a_port_in_use_is_passed_over_unless_it_was_chosen(photos, monkeypatch, offset):
     taken, free = free_pair(), free_pair()
-    monkeypatch.setattr("peer.sending.station.PORTS", [taken, free])
+    monkeypatch.setattr("peer.api.sending.station.PORTS", [taken, free])
     with socket.create_server(("127.0.0.1", taken + offset)):
         with send(photos, listen="127.0.0.1") as sending:
             assert sending.address.port == free

@@ -210,6 +210,12 @@ def join_cluster(
         return _enroll(line, directory, _next_key(directory), name, Deadline(deadline_s), tracker)
 
 
+def reach(line: JoinToken, deadline_s: float) -> None:
+    """Wait until a tracker of the token's cluster answers, and send it nothing. Raises
+    :class:`NoTracker` and :class:`OtherAuthority`."""
+    _authority(line, Deadline(deadline_s), ClientConfig())
+
+
 def join_with_key(
     line: JoinToken, directory: Path, key: bytes, name: str, deadline_s: float
 ) -> Credentials:

@@ -2,10 +2,10 @@
 
 import pytest
 
-from peer.sending import send_token, station
-from peer.sending.admissions import Admissions
-from peer.sending.label import Label
-from peer.sending.receipts import Outcome
+from peer.api.sending import send_token, station
+from peer.api.sending.admissions import Admissions
+from peer.api.sending.label import Label
+from peer.api.sending.receipts import Outcome
 from tracker_raft.config import Address
 from tracker_raft.errors import BadRequest
 from tracker_raft.identity.join_token import JoinToken

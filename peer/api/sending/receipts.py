@@ -24,6 +24,8 @@ class Outcome(StrEnum):
 
     RECEIVED = "received"
     """All files are delivered and synced."""
+    HAD_IT = "had-it"
+    """They were there already, and are synced."""
     PART = "part"
     """So are those that the receiver has not excluded."""
     GAVE_UP = "gave-up"

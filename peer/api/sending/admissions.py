@@ -6,6 +6,7 @@ Rules
 * A receiver that gives up frees its place, so that a refused destination does not use the token up.
 * The only place is not freed once a byte has left. Otherwise a thief of the token could fetch the
   files and go unnoticed.
+* A receiver that repeats the command, and finds the files there, does not count twice.
 * The sender has succeeded only if every place has confirmed all files.
 """
 
@@ -13,7 +14,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from peer.sending.receipts import Outcome
+from peer.api.sending.receipts import Outcome
 from tracker_raft.errors import Refused
 from tracker_raft.support.output.units import first_few
 
@@ -43,6 +44,11 @@ class Admissions:
         if outcome is Outcome.GAVE_UP and (self.places > 1 or not has_sent):
             self.freed.append(key)
             return [f"{name} has stopped without any files, and may use the token again"]
+        if outcome is Outcome.HAD_IT:
+            if name in self.received and not self.is_done:
+                self.freed.append(key)
+                return [f"{name} had received it before, and does not count again"]
+            outcome = Outcome.RECEIVED
         self._outcomes[key] = outcome
         count = f" ({len(self._outcomes)} of {self.places})" if self.places > 1 else ""
         what = {

@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 import os
 import threading
+import unicodedata
 from collections.abc import Callable, Sequence
 from contextlib import closing, suppress
 from copy import replace
@@ -13,6 +14,11 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
+from peer.api.sending import receipts, send_token
+from peer.api.sending.entering import enter, folders_of, naming_the_route
+from peer.api.sending.kept_key import KeptKey
+from peer.api.sending.label import VERSION_NAME, Label
+from peer.api.sending.receipts import Outcome
 from peer.assembly.fetching_peer import FetchingPeer, parts_of
 from peer.content.file_filter import compile_patterns, patterns_of, selector_of
 from peer.content.manifest import Manifest
@@ -21,17 +27,14 @@ from peer.fetching.destinations import names_path
 from peer.files.destination import INTO, Occupied, explained, part_path
 from peer.files.open_files import sync_name, sync_path
 from peer.files.partials.leftovers import existing_partial
+from peer.files.partials.partial import remove_left
 from peer.progress import Fetched, Progress
-from peer.sending import receipts, send_token
-from peer.sending.entering import enter, folders_of, naming_the_route
-from peer.sending.kept_key import KeptKey
-from peer.sending.label import VERSION_NAME, Label
-from peer.sending.receipts import Outcome
 from peer.support.scratch import scratch_directory
+from peer.transfer.download.downloader import Download
 from peer.transfer.download.options import DownloadOptions
 from peer.transfer.download.request import FetchRequest, Resolved, ResolvedRequest
 from tracker_raft.client.tracker_client import TrackerClient
-from tracker_raft.errors import LocalError, P2PError
+from tracker_raft.errors import BadRequest, LocalError, P2PError
 from tracker_raft.settings import NO_AGENT, Settings
 from tracker_raft.support.arguments import Duration, Rate, checked, in_bytes_s, in_seconds
 from tracker_raft.support.as_json import AsJson
@@ -143,22 +146,34 @@ class _Attempt:
         self, client: TrackerClient, settings: Settings, key: bytes, kept: KeptKey
     ) -> None:
         self._client, self._settings, self._key, self._kept = client, settings, key, kept
-        self._resumes = kept.path is not None
-        self._part: Path | None = None
+        self._earlier = kept.destination
+        """Where an earlier attempt has written."""
+        self._downloads: list[Download] = []
         self._is_whole = True
 
     def run(self, wanted: FetchRequest) -> Received:
         try:
-            label, fetched = self._fetch(wanted)
-        except BaseException:
-            self._give_up()
+            label, fetched = self._fetch(replace(wanted, on_start=self._downloads.append))
+        except (LocalError, BadRequest) as error:
+            if not self._gives_place_back() and self._kept.path is not None:
+                _advise(
+                    error,
+                    f"{error}. To receive in another folder, first move {self._kept.path} there",
+                )
             raise
         if left_out := label.left_out_in_words():
             _log.warning("the sender has left out %s", left_out)
-        is_confirmed = self._tell(Outcome.RECEIVED if self._is_whole else Outcome.PART)
-        if not is_confirmed:
-            _log.warning("the files have arrived, but the sender no longer answers; tell them")
-        self._kept.remove_all(fetched.path)
+        outcome = Outcome.HAD_IT if fetched.already_there else Outcome.RECEIVED
+        if is_confirmed := self._tell(outcome if self._is_whole else Outcome.PART):
+            self._kept.remove_all(fetched.path)
+        else:
+            _log.warning(
+                "the files have arrived, but the sender does not answer. If it still waits, repeat "
+                "the command to confirm them; otherwise delete %s",
+                self._kept.path,
+            )
+        if self._earlier and (left := existing_partial(part_path(self._earlier, fetched.content))):
+            remove_left(left)
         counts = fetched.bytes, fetched.seconds, fetched.peers, fetched.bytes_resumed
         return Received(fetched.path, *counts, label.left_out, is_confirmed)
 
@@ -176,8 +191,7 @@ class _Attempt:
             fetcher = parts_of(peer).fetcher
             chosen = fetcher.destinations.choose(wanted, Resolved("", record.content, record))
             _check_not_hidden(chosen)
-            self._part = part_path(chosen.destination, record.content)
-            self._kept.keep(self._key, chosen.destination)
+            self._kept.move_to(self._key, chosen.destination)
             try:
                 fetched = fetcher.fetch(wanted)
             except LocalError as error:
@@ -191,13 +205,13 @@ class _Attempt:
             paths = [one.path for one in manifest.files] + [one.path for one in manifest.links]
             self._is_whole = all(map(selector_of(include), (*paths, *manifest.directories)))
 
-    def _give_up(self) -> None:
-        """Free the place, unless there is something to resume."""
-        with suppress(OSError):
-            if self._resumes or (self._part is not None and existing_partial(self._part)):
-                return
-        if self._tell(Outcome.GAVE_UP, GIVE_UP_S):
+    def _gives_place_back(self) -> bool:
+        """Free the place if the destination was refused before any piece was asked for."""
+        if self._earlier or any(one.store is not None for one in self._downloads):
+            return False
+        if is_free := self._tell(Outcome.GAVE_UP, GIVE_UP_S):
             self._kept.remove()
+        return is_free
 
     def _tell(self, outcome: Outcome, deadline_s: float = receipts.GIVE_S) -> bool:
         with suppress(P2PError), interrupted_by(None):
@@ -208,10 +222,12 @@ class _Attempt:
 
 def _check_not_hidden(chosen: ResolvedRequest) -> None:
     """A new hidden file, such as ``.zshenv``, may be run without anybody having seen it."""
-    if (place := chosen.destination).name.startswith(".") and not names_path(chosen):
+    place = chosen.destination
+    has_controls = any(unicodedata.category(one) == "Cc" for one in place.name)
+    if (place.name.startswith(".") or has_controls) and not names_path(chosen):
         raise LocalError(
-            f"the sender calls it {place.name!r}, which is a hidden name; nothing was fetched. If "
-            f"you expect that, name it yourself: -o {shell.quote(str(place))} (dest)"
+            f"the sender calls it {place.name!r}, a hidden or unusual name; nothing was fetched. "
+            f"If you expect that, name it yourself: -o {shell.quote(str(place))} (dest)"
         )
 
 
@@ -222,9 +238,12 @@ def _reworded(error: LocalError, place: Path) -> LocalError:
             f"{place} exists, and stays as it is; nothing was fetched. Name a new path with "
             f"-o PATH (dest), or a folder to put it into with -o FOLDER/"
         )
-    error.message = error.message.replace("use 'get' with", "repeat 'receive' with")
-    error.args = (error.message,)
+    _advise(error, error.message.replace("use 'get' with", "repeat 'receive' with"))
     return error
+
+
+def _advise(error: P2PError, message: str) -> None:
+    error.message, error.args = message, (message,)
 
 
 def _sync(top: Path) -> None:

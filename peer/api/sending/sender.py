@@ -8,14 +8,14 @@ from contextlib import closing
 from pathlib import Path
 from typing import Final
 
+from peer.api.sending.label import VERSION_NAME, Label
+from peer.api.sending.offer import Doorman, Sending
+from peer.api.sending.station import places_for, station
 from peer.assembly import preloading
 from peer.assembly.fetching_peer import parts_of
 from peer.files.source import scan
 from peer.files.source.offered import list_path
 from peer.files.source.selection import Selection
-from peer.sending.label import VERSION_NAME, Label
-from peer.sending.offer import Doorman, Sending
-from peer.sending.station import places_for, station
 from peer.transfer.announce.publishing import publish_one
 from tracker_raft.config import MachineLimits
 from tracker_raft.errors import BadRequest, LocalError
@@ -79,8 +79,9 @@ def send(
     """
     check_int("to", to, 1, RECEIVERS_MAX)
     places = places_for(listen)
-    if not (name := scan.share_name(path)):
-        raise BadRequest(f"{os.fspath(path)} has no name; send a folder in it")
+    name = scan.share_name(path)
+    if not name or name != name.encode(errors="replace").decode():
+        raise BadRequest(f"{os.fspath(path)!a} has no name in UTF-8; rename it, or send a part")
     listing = list_path(path, follow_links, Selection(include, exclude))
     left_out = sorted(listing.protected)
     preloading.for_share()

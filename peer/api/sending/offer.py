@@ -10,9 +10,9 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from peer.api.sending import receipts, send_token
+from peer.api.sending.admissions import Admissions
 from peer.peer import Peer
-from peer.sending import receipts, send_token
-from peer.sending.admissions import Admissions
 from peer.tasks import Scope
 from peer.transfer.download.errors import Cancelled
 from tracker_raft.errors import NotFound, OutcomeUnknown, P2PError, Unavailable

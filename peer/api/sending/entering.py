@@ -8,16 +8,22 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
-from peer.sending.kept_key import KeptKey
+from peer.api.sending.kept_key import KeptKey
 from peer.transfer.download.errors import NoSource
-from tracker_raft.client.trust.joining import OtherAuthority, join_with_key, rejoin
-from tracker_raft.errors import Forbidden, NoTracker
+from tracker_raft.client.transport.clocks import read_clocks
+from tracker_raft.client.transport.deadline import Deadline
+from tracker_raft.client.trust.joining import OtherAuthority, join_with_key, reach, rejoin
+from tracker_raft.errors import Forbidden, NoTracker, OutcomeUnknown, Unavailable
 from tracker_raft.identity.authority import new_key
 from tracker_raft.identity.join_token import JoinToken
 from tracker_raft.identity.own_clusters import own_name
+from tracker_raft.identity.validity import difference
 from tracker_raft.support.system import real_time as time
 
-JOIN_S: Final = 8.0
+REACH_S: Final = 8.0
+JOIN_S: Final = 20.0
+"""The time for a join once the sender has answered. It may be busy with a whole class."""
+CLOCK_S: Final = 1.0
 FREED_S: Final = 2.0
 """A refused token is tried for this long, because the sender may be freeing a place."""
 PAUSE_S: Final = 0.1
@@ -32,24 +38,24 @@ def folders_of(dest: str | os.PathLike[str] | None) -> list[Path]:
 
 
 def enter(line: JoinToken, directory: Path, kept: KeptKey, folders: Sequence[Path]) -> bytes:
-    """Put credentials into ``directory``, and return their key."""
+    """Put credentials into ``directory``, and return their key. A new key is on disk before it
+    joins, because an attempt whose answer is lost may have used the token."""
+    reach(line, REACH_S)
     if (key := kept.find(folders)) is not None:
         try:
             rejoin(line, directory, key, JOIN_S)
-        except OtherAuthority:
-            raise
-        except Forbidden:  # it has given its place back
+        except Forbidden:  # it has never joined, or has given its place back
             kept.remove()
         else:
             return key
     key, until_s = new_key(), time.monotonic() + FREED_S
+    kept.keep_for_now(key, folders)
     while True:
         try:
             join_with_key(line, directory, key, own_name(), JOIN_S)
-        except OtherAuthority:
-            raise
         except Forbidden:
             if time.monotonic() > until_s:
+                kept.remove()
                 raise Forbidden(
                     "this token is used up or mistyped; nothing was fetched. If you have begun to "
                     "receive with it, repeat that with the same destination. Otherwise ask the "
@@ -76,13 +82,20 @@ def naming_the_route(line: JoinToken) -> Iterator[None]:
             f"the 'send' of this token has ended, and another one runs at {place}; nothing was "
             f"fetched. Ask the sender for the new token"
         ) from None
-    except NoTracker as error:
-        raise NoTracker(
-            f"the sender does not answer. {route}. 'send --listen HOST' chooses another of its "
-            f"addresses"
-        ) from error
     except NoSource as error:
         raise NoSource(
             f"nothing more comes from the sender. {route}. Repeat the command to continue; a new "
             f"token for the same files continues too"
+        ) from error
+    except (Unavailable, OutcomeUnknown) as error:
+        for clock in read_clocks(line.trackers, Deadline(CLOCK_S)).values():
+            if clock.differs:
+                raise Forbidden(
+                    f"the sender's clock is {difference(clock.ahead_s)} this machine's, so its "
+                    f"certificate is not valid here. Correct the wrong clock; if it is the "
+                    f"sender's, run 'send' again"
+                ) from error
+        raise NoTracker(
+            f"the sender does not answer. {route}. 'send --listen HOST' chooses another of its "
+            f"addresses"
         ) from error

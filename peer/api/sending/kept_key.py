@@ -12,6 +12,7 @@ import glob
 import os
 from collections.abc import Iterable
 from contextlib import suppress
+from copy import copy
 from pathlib import Path
 from typing import Final
 
@@ -26,6 +27,8 @@ from tracker_raft.support.system import forks, locks
 from tracker_raft.support.system.native import files as fs
 
 _BYTES_MAX: Final = 4096
+_EARLY: Final = ".p2p-receive-"
+"""Begins the name of a key whose destination is not known yet."""
 _FORM: Final = serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8
 
 
@@ -48,20 +51,40 @@ class KeptKey:
             self.close()
         return None
 
-    def keep(self, key: bytes, destination: Path) -> None:
-        """Put ``key`` beside the partial of ``destination``, unless a file has it already."""
-        if self.path is not None:
+    def keep_for_now(self, key: bytes, folders: Iterable[Path]) -> None:
+        """Put ``key`` into the first of ``folders`` that takes it, until :meth:`move_to`."""
+        for folder in folders:
+            if self._write(key, folder / f"{_EARLY}{os.urandom(4).hex()}{self._end}"):
+                return
+
+    def move_to(self, key: bytes, destination: Path) -> None:
+        """Put ``key`` beside the partial of ``destination``, unless it is beside another one."""
+        if (earlier := self.path) is not None and not earlier.name.startswith(_EARLY):
             return
+        beside = copy(self)
+        beside._fd = beside.path = None
+        if beside._write(key, _place(destination, self._end)):
+            self.remove()
+            self._fd, self.path = beside._fd, beside.path
+
+    @property
+    def destination(self) -> Path | None:
+        """The destination beside which the key is."""
+        if self.path is None or self.path.name.startswith(_EARLY):
+            return None
+        return self.path.with_name(self.path.name[1 : -len(self._end)])
+
+    def _write(self, key: bytes, path: Path) -> bool:
         encryption = serialization.BestAvailableEncryption(self._password)
         text = private_key(key).private_bytes(*_FORM, encryption)
         try:
-            path = _place(destination, self._end)
             if (fd := self._hold(path, os.O_CREAT | os.O_EXCL)) is not None:
                 write_all(fd, memoryview(text), 0)
                 sync_open(fd)
                 sync_name(path)
-        except OSError, ValueError:  # the fetch fails there too, and says why
+        except OSError, ValueError:  # a fetch fails there too, and says why
             self.remove()
+        return self.path is not None
 
     def remove(self) -> None:
         path = self.path

@@ -57,4 +57,4 @@ class Label(Struct, frozen=True):
 
 
 def _quoted(text: str) -> str:
-    return quote(text, errors="replace")
+    return quote(text, errors="backslashreplace")
