@@ -305,7 +305,7 @@ def _protection(found: Listing, parent: Directory, path: str, entry: DirEntry) -
     """Return why an entry is protected, unless the user has named it."""
     is_directory, why = _is_directory(entry, found.follow_links), parent.protection
     is_known_by_name = False
-    if why is None and entry.name[0] in protected.INITIALS:
+    if why is None and entry.name.startswith(protected.BEGINNINGS):
         why = protected.by_name(entry.name, is_directory=is_directory)
         is_known_by_name = why is not None
     if why is None and is_directory and protected.is_key_directory(entry.path):

@@ -26,7 +26,6 @@ from peer.files.source.selection import Selection
 from tracker_raft.errors import BadRequest
 from tracker_raft.support.output.units import first_few
 from tracker_raft.support.system.native import shell
-from tracker_raft.support.system.native.paths import NETRC
 
 
 class Protected(StrEnum):
@@ -39,10 +38,12 @@ class Protected(StrEnum):
 
 NAMES: Final = {
     **dict.fromkeys((".git", ".hg", ".svn"), Protected.HISTORY),
-    **dict.fromkeys((".ssh", ".gnupg", ".aws", ".netrc", NETRC), Protected.CREDENTIALS),
+    **dict.fromkeys((".ssh", ".gnupg", ".aws", ".netrc", "_netrc"), Protected.CREDENTIALS),
 }
-INITIALS: Final = frozenset(name[0] for name in NAMES)
-"""The first characters of the names that :func:`by_name` knows."""
+SSH_KEYS: Final = frozenset({"id_rsa", "id_ecdsa", "id_ecdsa_sk", "id_ed25519", "id_ed25519_sk"})
+"""The names that ``ssh-keygen`` gives to private keys."""
+BEGINNINGS: Final = ".", "_n", "_N", "id_", "iD_", "Id_", "ID_"
+"""How the names begin that :func:`by_name` knows, in either case. Other names need no call."""
 TEMPLATES: Final = frozenset({"example", "sample", "template", "tmpl", "tpl", "dist"})
 """A part of its name that makes a ``.env`` file a template, as in ``.env.local.example``."""
 MARKS: Final = frozenset({"key.pem", "trackers.pem", "journal", "cluster.json"})
@@ -67,6 +68,8 @@ def by_name(name: str, *, is_directory: bool) -> Protected | None:
     if name == ".env" or name.startswith(".env."):  # such a directory is a virtual environment
         is_harmless = is_directory or not TEMPLATES.isdisjoint(name.lower().split("."))
         return None if is_harmless else Protected.CREDENTIALS
+    if name in SSH_KEYS and not is_directory:
+        return Protected.CREDENTIALS
     return NAMES.get(name)
 
 

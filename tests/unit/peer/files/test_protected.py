@@ -20,10 +20,12 @@ CREDENTIALS = [
     ".ssh/id",
     ".gnupg/a/b",
     ".aws/config",
+    *("home/_netrc", "id_rsa", "deploy/id_ecdsa", "id_ed25519~", "id_ecdsa_sk", "id_ed25519_sk"),
 ]
 ORDINARY = [
     *(".env.example", ".env.local.SAMPLE", ".envrc", "prod.env", ".env/bin/activate"),
     *(".gitignore", ".github/ci.yml", "tls/key.pem", "diary/journal", "k8s/cluster.json"),
+    *("id_rsa.pub", "id_ed25519_sk.pub", "id_ed25519-cert.pub", "id_map", "id_ecdsa/notes"),
 ]
 
 

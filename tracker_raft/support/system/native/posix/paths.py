@@ -14,7 +14,6 @@ from tracker_raft.support.system.native.path_limits import PathLimits
 
 __all__ = [
     "HAS_NAME_RULES",
-    "NETRC",
     "SEPARATORS",
     "confined",
     "is_local",
@@ -30,8 +29,6 @@ HAS_NAME_RULES: Final[bool] = False
 version without those entries."""
 SEPARATORS: Final[tuple[str, ...]] = ("/",)
 """What users write between the names of a path."""
-NETRC: Final[str] = ".netrc"
-"""The name of the file in which curl and Git look for passwords."""
 _PATH_BYTES_MAX: Final = 4095 if sys.platform == "linux" else 1023
 
 

@@ -22,7 +22,6 @@ from tracker_raft.support.system.native.windows.name_rules import (
 
 __all__ = [
     "HAS_NAME_RULES",
-    "NETRC",
     "SEPARATORS",
     "confined",
     "is_local",
@@ -35,7 +34,6 @@ __all__ = [
 
 HAS_NAME_RULES: Final[bool] = True
 SEPARATORS: Final[tuple[str, ...]] = ("/", "\\")
-NETRC: Final[str] = "_netrc"
 _NOWHERE: Final = f"{os.urandom(6).hex()}/absent"
 _SETTINGS: Final = r"SYSTEM\CurrentControlSet\Control\FileSystem"
 
