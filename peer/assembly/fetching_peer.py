@@ -207,8 +207,9 @@ class FetchingPeer:
             exclude: Leave out the matching files of a directory.
             update: Bring an older copy at ``dest`` up to date, once the download is complete. In a
                 folder, your own files stay, and an edited file is renamed to ``NAME.kept``. A
-                folder that is no copy is refused. A single file is replaced. With ``include``, only
-                matching files change.
+                folder that is no copy is refused. A single file that no fetch has written is
+                replaced, and an edited one is renamed too. With ``include``, only matching files
+                change.
             delete: Update any folder, and make it equal to the version: overwrite your edits, and
                 delete all that the version lacks. This implies ``update``.
             sequential: Fetch the pieces in order.

@@ -101,8 +101,9 @@ def _explaining_paths(command: Callable[..., None]) -> Callable[..., None]:
 @click.option(
     "--update",
     is_flag=True,
-    help="Bring an older copy up to date. In a folder, your own files stay, and your edits are "
-    "renamed to NAME.kept. A single file is replaced. With --include, only matching files change.",
+    help="Bring an older copy up to date. In a folder, your own files stay. Your edits are renamed "
+    "to NAME.kept. A single file that no fetch has written is replaced. With --include, only "
+    "matching files change.",
 )
 @click.option(
     "--delete",

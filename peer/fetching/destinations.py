@@ -131,12 +131,9 @@ class Destinations:
         return replace(request, options=options)
 
     def ownership(self, request: ResolvedRequest) -> Ownership | None:
-        """Return the terms on which the request may change its destination. A store has none, and
-        nor has a single file, which only a subscriber treats as it does a folder."""
+        """Return the terms on which the request may change its destination. A store has none."""
         place, name = request.destination, name_of(request)
         if request.is_stored or request.will_move or request.options.local is not None:
-            return None
-        if not request.follows and kind_of(request.record) is Kind.FILE:
             return None
         written = self.written(place, name) if request.follows else WrittenVersions(place, name)
         if request.options.update and not request.follows:  # a subscriber's record is loaded

@@ -16,7 +16,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, Protocol, TypeVar
 
-from peer.content.manifest import Manifest
+from peer.content.manifest import Kind, Manifest
 from peer.fetching.cancelling import reading_until
 from peer.fetching.destinations import Destinations, kind_of, with_remedy
 from peer.fetching.left_partials import offer_left_partial
@@ -33,7 +33,7 @@ from peer.fetching.resolver import Resolver
 from peer.fetching.running_calls import RunningCalls
 from peer.fetching.seeds import Seeds
 from peer.fetching.sources import NO_LINK, Sources
-from peer.fetching.updating import Updating
+from peer.fetching.updating import Updating, finish_single_file
 from peer.files.deliveries.local_copy import LocalCopy
 from peer.files.deliveries.watched_copy import WatchedCopy
 from peer.files.destination import NewerCopy, Occupied
@@ -252,7 +252,7 @@ class Fetcher:
         copy.wait_for_others()
         updating = self._updating(request, copy)
         if setback is not None and request.options.update:
-            setback.check_update(request, copy, request.options.owned)
+            setback.check_update(request, copy, request.options.owned if updating else None)
         while True:
             if live is not None:
                 live.begin()
@@ -260,6 +260,8 @@ class Fetcher:
                 raise Cancelled(f"cancelled; {path} was not created")
             find = partial(self._find, request)
             if whole and (there := updating.find(find) if updating else find(copy)) is not None:
+                if updating is None:
+                    finish_single_file(request, there[0].manifest)
                 return there
             transfer = self.sources.choose(self._resuming(self.sources.with_earlier(request)))
             try:
@@ -295,7 +297,8 @@ class Fetcher:
         """Apply the rule for folders, if the request is an update that it concerns."""
         if (owned := request.options.owned) is None or not request.options.update:
             return None
-        if kind_of(request.record) is None and not request.follows and copy.path.is_file():
+        kind = kind_of(request.record)
+        if not request.follows and (kind is Kind.FILE or (kind is None and copy.path.is_file())):
             return None  # it may be a single file; a directory would set this one aside
         (updating := Updating(self.sources, request, owned, copy)).apply_rule()
         return updating

@@ -157,3 +157,12 @@ class Updating:
             with suppress(OSError):
                 stamps[entry.path] = written_stamp(stats.link_status(self._copy.path / entry.path))
         return stamps
+
+
+def finish_single_file(request: ResolvedRequest, manifest: Manifest) -> None:
+    """Bring back an edit that a killed update has hidden, if the destination of an update already
+    is the single file ``manifest``. Raises :class:`LocalError`."""
+    owned = request.options.owned
+    if owned and request.options.update and manifest.kind is Kind.FILE and owned.take_over_file():
+        with explained(f"write {request.destination}"):
+            finish_killed_merge(owned, manifest)

@@ -92,7 +92,8 @@ class Delivery:
         self._partial, self._source, self._destination = partial, source, destination
         self._manifest, self._include = manifest, include
         self._is_tree, follows = manifest.kind is Kind.TREE, owned is not None and owned.follows
-        self._owned = owned if self._is_tree or follows else None  # like cp, get replaces a file
+        self._owned = owned
+        self._is_like_cp = not (self._is_tree or follows or (owned and owned.take_over_file()))
         self._update, self._links, self._live = update, links, live
         self._durable = durable or (live is not None and follows)
         self._volume = partial.volume
@@ -142,7 +143,8 @@ class Delivery:
     @property
     def _protecting(self) -> Ownership | None:
         """The terms that protect the user's files, or None if every file may go."""
-        return None if self._owned is None or self._owned.deletes else self._owned
+        owned = self._owned
+        return None if owned is None or owned.deletes or self._is_like_cp else owned
 
     def _compare(self, region: Region = WHOLE) -> Update:
         manifests = None if self._owned is None else self._owned.written.manifests

@@ -115,8 +115,7 @@ class FolderRule:
         return True
 
     def _take_up_cached_record(self) -> None:
-        """The hash cache knows what a ``get`` has written if that was a single file, or if release
-        0.10.0 ran it."""
+        """The hash cache knows what a ``get`` has written if release 0.10.0 ran it."""
         written, inventory = self._written, self._inventory
         is_of_name = bool(inventory.name) and inventory.name == written.name
         is_wanted = is_of_name and not (written.manifests or written.others)

@@ -7,6 +7,8 @@ Rules
   every file counts as the fetch's own.
 * A file of the user's that equals the version stays the user's, because no fetch has written it.
 * :mod:`peer.files.deliveries.folder_rule` decides before an update which record counts.
+* A single file at a path to which no fetch has written one is replaced, as by ``cp``, unless a
+  subscriber fetches.
 """
 
 from __future__ import annotations
@@ -17,7 +19,7 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from peer.content.manifest import FileEntry, Manifest
+from peer.content.manifest import FileEntry, Kind, Manifest
 from peer.content.paths import entry_at, is_within, numbers_of, part_of
 from peer.files.deliveries.delivered_versions import WrittenVersions
 from peer.files.deliveries.known_files import KnownFiles
@@ -66,6 +68,12 @@ class Ownership:
     def is_copy(self) -> bool:
         """Whether an earlier fetch of the name has written the destination."""
         return bool(self.written.manifests)
+
+    def take_over_file(self) -> bool:
+        """Count a single file that a fetch of any name has written to the destination as this
+        name's. Return whether one is recorded, so that other bytes there are an edit."""
+        self.written.take_over(lambda _: True)
+        return any(one.kind is Kind.FILE for one in self.written.manifests.values())
 
     def known(self, inventory: Inventory | None = None, new: Manifest | None = None) -> KnownFiles:
         """Return the files that may be destroyed. A file of the user's is among them only if the

@@ -373,6 +373,44 @@ def test_a_single_file_is_replaced_as_by_cp(lab):
     assert described(lab.copy.parent) == {NAME: "new"}
 
 
+def get_file(lab, text, name=NAME, **options):
+    (source := lab.top / "file").write_text(text)
+    with lab.ann.share(source, name, replace=True):
+        return lab.peer().fetch(name, lab.copy, **options)
+
+
+@pytest.mark.parametrize("name", [NAME, "other"])
+@pytest.mark.parametrize("new", ["one", "two"])
+@pytest.mark.parametrize("is_renamed", [False, True])
+@pytest.mark.parametrize("has_replaced", [False, True])
+def test_an_edit_of_a_fetched_single_file_is_set_aside(lab, has_replaced, is_renamed, new, name):
+    if has_replaced:
+        lab.copy.write_text("old")
+    get_file(lab, "one", update=has_replaced)
+    (saved := lab.top / "saved" if is_renamed else lab.copy).write_text("bob")
+    saved.replace(lab.copy)
+    assert get_file(lab, new, name, update=True).set_aside == (f"{NAME}.kept",)
+    assert described(lab.copy.parent) == {NAME: new, f"{NAME}.kept": "bob"}
+
+
+def test_an_unedited_single_file_is_replaced_and_so_is_any_with_delete(lab):
+    get_file(lab, "one")
+    for text, name in ("two", NAME), ("three", "other"), ("four", NAME), ("", NAME), ("5", NAME):
+        get_file(lab, text, name, update=True)
+        assert described(lab.copy.parent) == {NAME: text}
+    lab.copy.write_text("bob")
+    get_file(lab, "six", update=True, delete=True)
+    get_file(lab, "seven", update=True)
+    assert described(lab.copy.parent) == {NAME: "seven"}
+
+
+def test_a_single_file_that_a_killed_update_has_hidden_comes_back(lab):
+    get_file(lab, "one")
+    lab.copy.with_name(f".{NAME}.p2p-switch").write_text("bob")
+    assert get_file(lab, "one", update=True).already_there
+    assert described(lab.copy.parent) == {NAME: "one", f"{NAME}.kept": "bob"}
+
+
 def test_a_folder_that_appears_during_the_fetch_loses_nothing(lab):
     release(lab, ONE)
     own = {"config": "mine", "notes": "n"}

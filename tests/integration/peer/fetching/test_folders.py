@@ -75,7 +75,7 @@ def test_a_content_id_replaces_only_a_file_that_the_user_has_named(ann, folder):
     refusal = get(content, "-o", folder, "--update", status=1)
     assert texts(folder)["report"] == "edited"
     get(content, *advised_output(refusal), "--update")
-    assert texts(folder) == {"photo": "mine", "report": "new"}
+    assert texts(folder) == {"photo": "mine", "report": "new", "report.kept": "edited"}
 
 
 def test_a_file_without_a_name_needs_one(ann, folder):
