@@ -7,7 +7,8 @@ Rules
 * Any other file becomes ``NAME.kept``, or returns to its name if the version does not need that.
 * After a kill, the next delivery finds the hidden name, and decides in the same way.
 * Where a volume cannot exchange two names, a file of a live version is absent for a moment. The
-  programs that read any other version rely on its files, so those are checked and then replaced.
+  programs that read any other version rely on its files, so the hidden name is a hard link
+  there. That misses a save which renames a file between the link and the replacement.
 """
 
 from __future__ import annotations
@@ -16,6 +17,7 @@ import errno
 import filecmp
 import itertools
 import logging
+import os
 import stat
 from collections.abc import Callable
 from contextlib import suppress
@@ -86,12 +88,21 @@ class Displacer:
         self._decide(target, path, stamp)
 
     def replace(self, source: Path, path: str) -> None:
-        """Do the same without a hidden name, which a volume or a long name may not allow."""
-        if self._known.has(path, target := self._top / path):
-            fs.replace(source, target)
-        else:
+        """Do the same without an exchange, which a volume or a long name may not allow."""
+        if (stamp := self._stamp_if_known(target := self._top / path, path)) is None:
             self.keep_aside(target, path)
             move_to_new(source, target)
+        elif self._link_hidden(target, path):
+            try:
+                failpoints.reach("displace.hidden")
+                fs.replace(source, target)
+            except OSError:
+                with suppress(OSError):
+                    self.recover(target, path)
+                raise
+            self._decide(target, path, stamp)
+        else:
+            fs.replace(source, target)
 
     def remove(self, target: Path, path: str) -> None:
         """Remove the file at ``target`` if a fetch wrote it to ``path``."""
@@ -106,7 +117,9 @@ class Displacer:
         """Deal with the file that a killed delivery has left under the hidden name of ``target``,
         if there is one."""
         with suppress(FileNotFoundError):
-            if exists(hidden := _hidden(target)) and not is_directory(hidden):
+            if is_second_name(hidden := _hidden(target), target):
+                fs.unlink(hidden)
+            elif exists(hidden) and not is_directory(hidden):
                 self._decide(target, path, None)
 
     def _stamp_if_known(self, target: Path, path: str) -> tuple[int, ...] | None:
@@ -128,6 +141,15 @@ class Displacer:
                 raise
             return False
         return True
+
+    def _link_hidden(self, target: Path, path: str) -> bool:
+        """Give a file its hidden name as a second one, and return whether the volume allows it."""
+        with suppress(OSError):
+            if not stats.is_link(target):
+                self.recover(target, path)
+                fs.link(target, _hidden(target))
+                return True
+        return False
 
     def _decide(self, target: Path, path: str, stamp: tuple[int, ...] | None) -> None:
         failpoints.reach("displace.hidden")
@@ -165,3 +187,13 @@ def _have_same_bytes(one: Path, other: Path) -> bool:
             filecmp.clear_cache()  # it trusts time stamps
             return not one.samefile(other) and filecmp.cmp(one, other, shallow=False)
     return False
+
+
+def is_second_name(one: Path, other: Path) -> bool:
+    """Return whether two different entries are hard links to one file."""
+    try:
+        status = stats.link_status(one)
+        is_linked = status.st_nlink > 1 and stat.S_ISREG(status.st_mode)
+        return is_linked and os.path.samestat(status, stats.link_status(other))
+    except OSError:
+        return False

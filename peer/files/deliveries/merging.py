@@ -14,7 +14,6 @@ from __future__ import annotations
 
 import errno
 import os
-import stat
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from functools import cached_property
@@ -24,7 +23,7 @@ from typing import Final
 from peer.content.manifest import Kind, Manifest, parents_of, path_in
 from peer.content.paths import is_listed, is_within, paths_of
 from peer.files import failpoints
-from peer.files.deliveries.displacing import Displacer, displaced_name
+from peer.files.deliveries.displacing import Displacer, displaced_name, is_second_name
 from peer.files.deliveries.inventory import Inventory
 from peer.files.deliveries.known_files import AllFiles
 from peer.files.deliveries.ownership import Ownership
@@ -38,7 +37,6 @@ from peer.files.names import folded
 from peer.files.removal import make_writable, remove, writable
 from peer.files.volume import exchanges_names
 from tracker_raft.support.system.native import files as fs
-from tracker_raft.support.system.native import stamps as stats
 
 ATTEMPTS: Final = 20
 """The most times that a version is merged while a user makes entries at the same paths."""
@@ -107,7 +105,7 @@ class Merger:
         if is_directory(source) and is_directory(target):
             yield self._merge_entries(source, path)
             return
-        if _is_second_name(source, target) or self._keeps_edit(path):
+        if is_second_name(source, target) or self._keeps_edit(path):
             return
         are_files = not is_directory(source) and not is_directory(target) and exists(target)
         if are_files and (self._by_file or self._owned is None) and self.known.has(path, target):
@@ -278,13 +276,3 @@ class Merger:
                 fs.rename(place, self.bin / os.urandom(8).hex())
         if not remove(place):
             raise OSError(errno.EACCES, "it is not in this version, and cannot be removed", place)
-
-
-def _is_second_name(one: Path, other: Path) -> bool:
-    """Return whether two different entries are hard links to one file."""
-    try:
-        status = stats.link_status(one)
-        is_linked = status.st_nlink > 1 and stat.S_ISREG(status.st_mode)
-        return is_linked and os.path.samestat(status, stats.link_status(other))
-    except OSError:
-        return False

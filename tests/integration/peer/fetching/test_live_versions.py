@@ -1,5 +1,6 @@
 """If a test here fails, people cannot work in their copy of a live folder."""
 
+import errno
 import os
 from contextlib import nullcontext
 from pathlib import Path
@@ -325,3 +326,56 @@ def test_a_volume_that_exchanges_no_names_takes_a_live_version(lab, monkeypatch)
     lab.publish(second := WORK | {"report": "two", "config": "new"})
     lab.follow()
     assert described(lab.copy) == second | {"config.kept": "bob"}
+
+
+@pytest.fixture
+def without_exchange(lab, monkeypatch):
+    """A follower's copy on a volume such as NFS, whose next version changes ``config``."""
+
+    def refuse(*_):
+        raise OSError(errno.EINVAL, "no such rename")
+
+    monkeypatch.setattr(fs, "rename_with_flags", refuse)
+    monkeypatch.setattr(merging, "exchanges_names", lambda _: False)
+    lab.publish(WORK, is_live=False)
+    lab.follow()
+    lab.publish(second := WORK | {"config": "new"}, is_live=False)
+    return second
+
+
+@pytest.mark.parametrize(
+    ("step", "save"),
+    [("replace", lambda place: place.write_text("bob")), ("link", save_by_rename)],
+)
+def test_a_save_after_the_check_stays_without_an_exchange(
+    lab, monkeypatch, without_exchange, step, save
+):
+    call, saves, place = getattr(fs, step), [save], lab.copy / "config"
+
+    def after_a_save(one, other, **options):
+        if saves and place in (one, other):
+            saves.pop()(place)
+        call(one, other, **options)
+        assert place.exists()
+
+    monkeypatch.setattr(fs, step, after_a_save)
+    lab.follow()
+    assert described(lab.copy) == without_exchange | {"config.kept": "bob"}
+
+
+@pytest.mark.parametrize("has_links", [True, False])
+def test_an_unedited_file_goes_without_an_exchange(lab, monkeypatch, without_exchange, has_links):
+    def refuse(*_):
+        raise OSError(errno.EPERM, "no hard links")
+
+    if not has_links:
+        monkeypatch.setattr(fs, "link", refuse)
+    lab.follow()
+    assert described(lab.copy) == without_exchange
+
+
+def test_a_second_name_that_a_kill_has_left_makes_no_second_copy(lab, without_exchange):
+    os.link(lab.copy / "config", lab.copy / ".config.p2p-switch")
+    (lab.copy / "config").write_text("bob")
+    lab.follow()
+    assert described(lab.copy) == without_exchange | {"config.kept": "bob"}
