@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import logging
+
 import click
 
 from peer.api.sending import receiver, send_token
@@ -61,6 +63,8 @@ def receive(
         send_token.parse(text)
     except BadRequest as error:
         raise click.UsageError(str(error)) from None
+    for name in "tracker_raft.client", "peer.transfer.announce":  # they speak of trackers
+        logging.getLogger(name).setLevel(logging.ERROR)
     arguments.hide(token[-1].rpartition("/")[2])
     try:
         with stopped_by_signals(), ProgressDisplay("receiving", as_json) as show:

@@ -98,7 +98,7 @@ def send(
             _wait(sending, to, events, as_json)
         except KeyboardInterrupt:
             ends.close()
-            echo(f"stopped; {len(sending.received)} of {to} had received it", err=True)
+            echo(f"stopped; {len(sending.received)} of {to} had received everything", err=True)
             raise
     if as_json:
         emit_json({"event": "sent", "received": [*sending.received]})

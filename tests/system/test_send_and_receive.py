@@ -96,4 +96,4 @@ def test_without_a_route_both_ends_fail_and_say_why(hosts):
     assert not [*(bob.top / "work").iterdir()]
     sender.send_signal(signal.SIGTERM)
     status, _, err = ended(sender)
-    assert (status, "0 of 1 had received it" in err) == (130, True)
+    assert (status, "0 of 1 had received everything" in err) == (130, True)

@@ -72,6 +72,7 @@ _FORMS: Final = {
     "ls": f"Quote a pattern, so that the shell leaves it alone, as in: {APP} ls --match '*.pdf'",
     "place": f"--on selects the hosts, as in: {APP} place NAME --on host=worker-7",
     "preheat": f"--on selects the hosts, as in: {APP} preheat NAME --on host=worker-7",
+    "send": "It sends one file or folder, so put several into a folder",
     "tag": f"Give the version, then the tag, as in: {APP} tag NAME@v3 stable",
     "untag": f"The tag follows '@', as in: {APP} untag NAME@stable",
 }

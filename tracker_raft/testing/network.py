@@ -26,7 +26,7 @@ from tracker_raft.testing.reserved_ports import ReservedPorts
 
 CLIENTS = "clients"
 """The name that stands for all clients at one end of a :data:`Direction`."""
-START_S = 10.0 * processes.START_FACTOR
+START_S = 30.0 * processes.START_FACTOR
 POLL_S = 0.01
 
 Direction = tuple[str, str]
@@ -130,9 +130,11 @@ class ProxyNetwork(Network):
         )
         until = time.monotonic() + START_S
         while not self._answers():
-            if self._process.poll() is not None or time.monotonic() >= until:
+            if (status := self._process.poll()) is not None or time.monotonic() >= until:
                 self.close()
-                raise LocalError(f"the proxy between the trackers did not start at {self.path}")
+                late = f"it was silent for {START_S:g} s, so the machine may be overloaded"
+                why = late if status is None else f"it ended with status {status}; see its stderr"
+                raise LocalError(f"the proxy between the trackers did not start: {why}")
             time.sleep(POLL_S)
 
     def _answers(self) -> bool:

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator, Sequence
+import socket
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
 from peer.api.sending.kept_key import KeptKey
+from peer.progress import Progress
 from peer.transfer.download.errors import NoSource
 from tracker_raft.client.transport.clocks import read_clocks
 from tracker_raft.client.transport.deadline import Deadline
@@ -23,10 +25,12 @@ from tracker_raft.support.system import real_time as time
 REACH_S: Final = 8.0
 JOIN_S: Final = 20.0
 """The time for a join once the sender has answered. It may be busy with a whole class."""
-CLOCK_S: Final = 1.0
+ASK_S: Final = 1.0
+STALL_S: Final = 1.0
 FREED_S: Final = 2.0
 """A refused token is tried for this long, because the sender may be freeing a place."""
 PAUSE_S: Final = 0.1
+_ENDED: Final = "'send' has ended"
 
 
 def folders_of(dest: str | os.PathLike[str] | None) -> list[Path]:
@@ -66,14 +70,40 @@ def enter(line: JoinToken, directory: Path, kept: KeptKey, folders: Sequence[Pat
             return key
 
 
+class EndWatch:
+    """A progress callback that ends a stalled fetch if its sender has ended, which is for good."""
+
+    def __init__(self, line: JoinToken, progress: Callable[[Progress], object] | None) -> None:
+        self._place, self._progress = line.trackers[0], progress
+        self._done, self._since_s = 0, time.monotonic()
+
+    def __call__(self, now: Progress) -> None:
+        if self._progress is not None:
+            self._progress(now)
+        is_stalled = now.phase == "fetching" and (now.silent_s is None or now.silent_s > STALL_S)
+        if not is_stalled or now.bytes_done != self._done or 0 < now.bytes_total <= now.bytes_done:
+            self._done, self._since_s = now.bytes_done, time.monotonic()
+        elif time.monotonic() > self._since_s + STALL_S:
+            try:
+                socket.create_connection((self._place.host, self._place.port), ASK_S).close()
+            except ConnectionRefusedError:
+                raise NoSource(
+                    f"{_ENDED}: the sender has stopped it, or has changed a file. Ask for a new "
+                    f"token. If the files are the same, that continues where this one has stopped"
+                ) from None
+            except OSError:  # the route may come back
+                pass
+            self._since_s = time.monotonic()
+
+
 @contextmanager
 def naming_the_route(line: JoinToken) -> Iterator[None]:
     """Word the errors of a cluster for a user who knows only a sender."""
     place = line.trackers[0]
     route = (
-        f"Either 'send' has ended, or this machine cannot reach ports {place.port} and "
-        f"{place.port + 1} of {place.host}. There is no relay: both machines need a route, as in "
-        f"one network or VPN, and the sender's firewall must let those ports in"
+        f"If 'send' has ended, ask for a new token. Otherwise this machine cannot reach ports "
+        f"{place.port} and {place.port + 1} of {place.host}. There is no relay: both machines need "
+        f"a route, as in one network or VPN, and the sender's firewall must let those ports in"
     )
     try:
         yield
@@ -83,12 +113,13 @@ def naming_the_route(line: JoinToken) -> Iterator[None]:
             f"fetched. Ask the sender for the new token"
         ) from None
     except NoSource as error:
+        if error.message.startswith(_ENDED):
+            raise
         raise NoSource(
-            f"nothing more comes from the sender. {route}. Repeat the command to continue; a new "
-            f"token for the same files continues too"
+            f"nothing more comes from the sender. {route}. A repeat continues the transfer"
         ) from error
     except (Unavailable, OutcomeUnknown) as error:
-        for clock in read_clocks(line.trackers, Deadline(CLOCK_S)).values():
+        for clock in read_clocks(line.trackers, Deadline(ASK_S)).values():
             if clock.differs:
                 raise Forbidden(
                     f"the sender's clock is {difference(clock.ahead_s)} this machine's, so its "

@@ -6,6 +6,8 @@ name, and the label has the real one.
 
 from __future__ import annotations
 
+import hashlib
+import os
 from collections.abc import Mapping, Sequence
 from typing import Final, Self
 from urllib.parse import quote, unquote
@@ -16,8 +18,8 @@ from tracker_raft.errors import BadRequest
 from tracker_raft.protocol.meta import META_BYTES_MAX
 
 VERSION_NAME: Final = "sent"
-_ROOM: Final = META_BYTES_MAX - 64
-"""The bytes for the name and the paths. The rest is for the keys and the count."""
+_ROOM: Final = META_BYTES_MAX - 96
+"""The bytes for the name and the paths. The rest is for the keys, the count and the source."""
 
 
 class Label(Struct, frozen=True):
@@ -27,15 +29,17 @@ class Label(Struct, frozen=True):
     left_out: tuple[str, ...] = ()
     unnamed: int = 0
     """The number of further such paths, which did not fit."""
+    source: str = ""
+    """Tells the sender's own file or directory from any copy of it (:func:`identity_of`)."""
 
     @classmethod
-    def fitting(cls, name: str, left_out: Sequence[str]) -> Self:
+    def fitting(cls, name: str, left_out: Sequence[str], source: str = "") -> Self:
         room, named = _ROOM - len(_quoted(name)), list[str]()
         for path in left_out:
             if (room := room - len(_quoted(path)) - 1) < 0:
                 break
             named.append(path)
-        return cls(name, tuple(named), len(left_out) - len(named))
+        return cls(name, tuple(named), len(left_out) - len(named), source)
 
     def left_out_in_words(self) -> str:
         named = ", ".join(map(repr, self.left_out))
@@ -44,7 +48,8 @@ class Label(Struct, frozen=True):
 
     def to_meta(self) -> dict[str, str]:
         paths = ",".join(map(_quoted, self.left_out))
-        return {"name": _quoted(self.name), "left_out": paths, "unnamed": str(self.unnamed)}
+        rest = {"unnamed": str(self.unnamed), "source": self.source}
+        return {"name": _quoted(self.name), "left_out": paths, **rest}
 
     @classmethod
     def from_meta(cls, meta: Mapping[str, str]) -> Self:
@@ -53,7 +58,12 @@ class Label(Struct, frozen=True):
         if name in ("", ".", "..") or "/" in name or "\0" in name or not count.isdecimal():
             raise BadRequest(f"the sender calls its files {name!r}; nothing was fetched")
         paths = filter(None, meta.get("left_out", "").split(","))
-        return cls(name, tuple(map(unquote, paths)), int(count))
+        return cls(name, tuple(map(unquote, paths)), int(count), meta.get("source", ""))
+
+
+def identity_of(status: os.stat_result) -> str:
+    numbers = status.st_dev, status.st_ino, status.st_ctime_ns
+    return hashlib.sha256(repr(numbers).encode()).hexdigest()[:16]
 
 
 def _quoted(text: str) -> str:

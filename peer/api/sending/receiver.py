@@ -15,15 +15,16 @@ from pathlib import Path
 from typing import Final
 
 from peer.api.sending import receipts, send_token
-from peer.api.sending.entering import enter, folders_of, naming_the_route
+from peer.api.sending.entering import EndWatch, enter, folders_of, naming_the_route
 from peer.api.sending.kept_key import KeptKey
-from peer.api.sending.label import VERSION_NAME, Label
+from peer.api.sending.label import VERSION_NAME, Label, identity_of
 from peer.api.sending.receipts import Outcome
 from peer.assembly.fetching_peer import FetchingPeer, parts_of
 from peer.content.file_filter import compile_patterns, patterns_of, selector_of
 from peer.content.manifest import Manifest
 from peer.fetching.cancelling import cancellable, reading_until
 from peer.fetching.destinations import names_path
+from peer.fetching.left_partials import clear_left_partials
 from peer.files.destination import INTO, Occupied, explained, part_path
 from peer.files.open_files import sync_name, sync_path
 from peer.files.partials.leftovers import existing_partial
@@ -136,7 +137,7 @@ def receive(
         )
         with TrackerClient(settings=settings) as client:
             attempt = _Attempt(client, settings, key, kept)
-            return attempt.run(replace(wanted, cancel=stop, progress=report))
+            return attempt.run(replace(wanted, cancel=stop, progress=EndWatch(line, report)))
 
 
 class _Attempt:
@@ -174,6 +175,7 @@ class _Attempt:
             )
         if self._earlier and (left := existing_partial(part_path(self._earlier, fetched.content))):
             remove_left(left)
+        clear_left_partials(self._client, wanted, fetched)
         counts = fetched.bytes, fetched.seconds, fetched.peers, fetched.bytes_resumed
         return Received(fetched.path, *counts, label.left_out, is_confirmed)
 
@@ -191,6 +193,7 @@ class _Attempt:
             fetcher = parts_of(peer).fetcher
             chosen = fetcher.destinations.choose(wanted, Resolved("", record.content, record))
             _check_not_hidden(chosen)
+            _check_not_source(chosen.destination, label)
             self._kept.move_to(self._key, chosen.destination)
             try:
                 fetched = fetcher.fetch(wanted)
@@ -229,6 +232,16 @@ def _check_not_hidden(chosen: ResolvedRequest) -> None:
             f"the sender calls it {place.name!r}, a hidden or unusual name; nothing was fetched. "
             f"If you expect that, name it yourself: -o {shell.quote(str(place))} (dest)"
         )
+
+
+def _check_not_source(place: Path, label: Label) -> None:
+    """A sender who tries the line would otherwise learn that the files have arrived."""
+    with suppress(OSError):
+        if identity_of(stats.status(place)) == label.source:
+            raise Occupied(
+                f"{place} is the very one that is being sent; nothing was fetched. The line is for "
+                f"the receiver. To try it here, name a new path with -o PATH (dest)"
+            )
 
 
 def _reworded(error: LocalError, place: Path) -> LocalError:

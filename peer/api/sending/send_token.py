@@ -8,7 +8,10 @@ from tracker_raft.errors import BadRequest
 from tracker_raft.identity.join_token import JoinToken
 from tracker_raft.support.join_scheme import JOIN_SCHEME, SEND_SCHEME, check_no_join_token
 
-_PASTE: Final = "Paste all that 'p2p-cluster send' has printed on the sender's machine"
+_PASTE: Final = (
+    "Paste the line that 'p2p-cluster send' has printed, and join its rows if it was wrapped. A "
+    "destination needs -o before it"
+)
 
 
 def text_of(token: JoinToken) -> str:

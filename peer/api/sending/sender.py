@@ -8,7 +8,7 @@ from contextlib import closing
 from pathlib import Path
 from typing import Final
 
-from peer.api.sending.label import VERSION_NAME, Label
+from peer.api.sending.label import VERSION_NAME, Label, identity_of
 from peer.api.sending.offer import Doorman, Sending
 from peer.api.sending.station import places_for, station
 from peer.assembly import preloading
@@ -23,6 +23,7 @@ from tracker_raft.identity.join_token import JoinToken
 from tracker_raft.protocol.access import TOKEN_TTL_MAX_MS
 from tracker_raft.protocol.fields import check_int
 from tracker_raft.support.arguments import Rate, checked, in_bytes_s
+from tracker_raft.support.system.native import stamps as stats
 from tracker_raft.support.unused import must_enter
 
 RECEIVERS_MAX: Final = MachineLimits().token_uses_max
@@ -93,7 +94,7 @@ def send(
         def withdrawn(reason: str) -> None:
             sending._end(LocalError(f"the files are no longer served: {reason}. Send them again"))
 
-        meta = Label.fitting(name, left_out).to_meta()
+        meta = Label.fitting(name, left_out, identity_of(stats.status(listing.top))).to_meta()
         service = parts_of(peer).service
         publish_one(
             peer.client,

@@ -6,7 +6,7 @@ import socket
 import tempfile
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import nullcontext
+from contextlib import ExitStack, nullcontext
 
 import pytest
 from ports import free_pair
@@ -182,6 +182,25 @@ def test_another_destination_takes_the_place_of_an_interrupted_one(photos):
         peer.receive(sending.token, "second")
         assert sending.wait(LIMIT_S)
     assert os.listdir() == ["second"]  # noqa: PTH208
+
+
+def test_the_source_itself_is_no_delivery(photos):
+    with send(photos) as sending:
+        with pytest.raises(peer.Occupied, match="the very one"):
+            peer.receive(sending.token, photos)
+        assert files_in(photos) == FILES
+        peer.receive(sending.token)
+        assert sending.wait(LIMIT_S)
+
+
+def test_a_receiver_learns_that_its_sender_has_ended(photos, caplog):
+    with ExitStack() as ends, pytest.raises(peer.NoSource, match=r"^'send' has ended"):
+        token = ends.enter_context(send(photos, up_bytes_s="1M")).token
+        peer.receive(token, progress=lambda now: now.bytes_done > 1 << 20 and ends.close())
+    (photos / "new").touch()
+    with send(photos) as sending:
+        peer.receive(sending.token)
+    assert "left by an interrupted fetch" in caplog.text
 
 
 def test_who_repeats_the_command_counts_once(photos):

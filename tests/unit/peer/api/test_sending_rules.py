@@ -37,7 +37,7 @@ def test_another_text_is_refused_without_its_secret(text, advice):
 @pytest.mark.parametrize("name", ["logo@2x.png", "a, b=c\n%20", "漢" * 85])
 @pytest.mark.parametrize("count", [0, 3, 500])
 def test_any_label_fits_the_metadata_and_counts_what_it_cannot_name(name, count):
-    label = Label.fitting(name, [f"é,{number}/.git" for number in range(count)])
+    label = Label.fitting(name, [f"é,{number}/.git" for number in range(count)], "f" * 16)
     assert Label.from_meta(checked_meta(label.to_meta())) == label
     assert (label.name, len(label.left_out) + label.unnamed) == (name, count)
     assert bool(label.left_out_in_words()) == bool(count)
