@@ -8,5 +8,5 @@ Other modules add the fleet's share to a command of the core:
 * :mod:`.doctor` checks this host's agent.
 * :mod:`.names` tells ``ls`` and ``rm`` of releases and placements.
 * :mod:`.store_layouts` tells ``uninstall`` which entries of a store are ours, and
-  :mod:`.last_copies` asks the trackers what would be lost with it.
+  :mod:`.last_copies` asks the trackers what would be lost with it, or with ``store rm``.
 """

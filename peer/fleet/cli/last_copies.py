@@ -1,9 +1,9 @@
-"""Asks the trackers which versions the cluster would lose with a store."""
+"""Asks the trackers which versions the cluster would lose with a store, or with a part of it."""
 
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -26,22 +26,29 @@ CHECK_S: Final = 20.0
 """The time limit for checking all versions of one store with the trackers."""
 
 
-def warnings_for(stores: Sequence[Path], cluster: Callable[[], Settings]) -> list[str]:
-    """Return warnings about the copies that the cluster would lose with ``stores``. A copy in
-    another of these stores does not count, because it is removed too."""
+def warnings_for(
+    stores: Sequence[Path], cluster: Callable[[], Settings], among: Collection[bytes] | None = None
+) -> list[str]:
+    """Return warnings about the copies that the cluster would lose with ``stores``, or only with
+    their contents that are ``among`` those given. A copy in another of these stores does not count,
+    because it is removed too."""
     leaving = set[str]()
     for store in stores:
         with suppress(P2PError):
             leaving.update(holders_of(store))
-    return [*dict.fromkeys(text for one in stores for text in _of_store(one, leaving, cluster))]
+    texts = (text for one in stores for text in _of_store(one, leaving, cluster, among))
+    return [*dict.fromkeys(texts)]
 
 
-def _of_store(store: Path, leaving: set[str], cluster: Callable[[], Settings]) -> Iterator[str]:
+def _of_store(
+    store: Path, leaving: set[str], cluster: Callable[[], Settings], among: Collection[bytes] | None
+) -> Iterator[str]:
     """Yield warnings about the last or needed copies in one store. ``leaving`` has the ids of all
     peers that are being removed. A failure to ask the trackers is a warning too, not an error."""
     only, needed, problem = list[str](), list[str](), ""
     try:
-        if not (contents := sorted(StoreLayout(store).ids()[0])):
+        stored = StoreLayout(store).ids()[0]
+        if not (contents := sorted(one for one in stored if among is None or one in among)):
             return
         holders, until_s = holders_of(store), time.monotonic() + CHECK_S
         with TrackerClient(settings=cluster()) as client:

@@ -3,6 +3,7 @@ and without a running agent."""
 
 from __future__ import annotations
 
+import sys
 import time
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack
@@ -50,7 +51,7 @@ REASONS = {
     Stays.PLACED: "placed on this host; see 'unplace'",
     Stays.IN_USE: "being fetched or read; try again later",
     Stays.NEEDED: "needed by the cluster; 'drain' moves such copies to other hosts",
-    Stays.UNASKED: "the trackers did not answer; 'store rm' removes a version without them",
+    Stays.UNASKED: "the trackers did not answer; 'store rm --yes' does without them",
     Stays.DAMAGED: "damaged, and kept for the repair",
     Stays.SHARED: "all files are shared with other versions that stay",
     Stays.FITS: "the store has room; a lower --limit removes more",
@@ -217,12 +218,41 @@ def unpin(contents: tuple[str, ...], store: Path | None, as_json: bool) -> None:
 
 @store.command(short_help="Remove versions from the store.")
 @contents_argument
+@click.option("--yes", "-y", is_flag=True, help="Do not ask, even if this is the last copy.")
 @store_of_host_option
+@trackers_option
 @json_option
-def rm(contents: tuple[str, ...], store: Path | None, as_json: bool) -> None:
-    """Remove these versions, unless they are in use. Files that other versions share stay. This
-    does not ask the trackers, so it can remove the cluster's last copy."""
-    _each(contents, store, as_json, ContentStore.remove, "removed", _only)
+def rm(
+    contents: tuple[str, ...], yes: bool, store: Path | None, trackers: str | None, as_json: bool
+) -> None:
+    """Remove these versions, unless they are in use. Files that other versions share stay.
+
+    The command asks you first if this host has the last copy of a version, if the cluster counts on
+    its copy, or if the trackers do not answer. Without a terminal, it then removes nothing and
+    exits with 1.
+    """
+    # Imported here: it loads what the other commands of the store do not need.
+    from peer.fleet.cli.last_copies import warnings_for
+    from peer.fleet.store.local.holder import holders_of
+
+    def check(directory: Path, chosen: set[bytes]) -> None:
+        if not yes and holders_of(directory):  # otherwise no cluster has heard of these copies
+            _confirm(warnings_for([directory], lambda: cluster_meant(trackers), chosen), as_json)
+
+    _each(contents, store, as_json, ContentStore.remove, "removed", _only, check)
+
+
+def _confirm(warnings: Sequence[str], as_json: bool) -> None:
+    """Raise :class:`LocalError` unless the user accepts the ``warnings``, or there are none."""
+    if not warnings:
+        return
+    if as_json or not all(one is not None and one.isatty() for one in (sys.stdin, sys.stderr)):
+        raise LocalError(f"{'; '.join(warnings)}. Nothing was removed; to remove anyway, add --yes")
+    for warning in warnings:
+        echo(f"warning: {warning}", err=True)
+    echo("Remove anyway? [y/N]", err=True)
+    if sys.stdin.readline().strip().lower() not in ("y", "yes"):
+        raise LocalError("you did not answer 'y'; nothing was removed")
 
 
 def _gc_limit(value: str) -> int:
@@ -413,10 +443,13 @@ def _each(
     change: Callable[[ContentStore, bytes], None],
     done: str,
     choose: _Choice,
+    check: Callable[[Path, set[bytes]], None] | None = None,
 ) -> ContentStore:
     opened = _open(store)
     known = _Versions(opened)
     chosen = _chosen([*opened.contents(), *opened.unfinished()], known, texts, choose)
+    if check is not None:
+        check(opened.directory, {one.content for one in chosen})
     for one in chosen:
         change(opened, one.content)
         if not as_json:
