@@ -55,7 +55,7 @@ def check_emptied(
     if listing is not None and not any_file(listing.files):
         if files_of(base).keys() - files_of(new).keys():
             cause = f"{listing.top} has no files for the removed ones"
-            _require_allowed(peer, request, _placed(peer.client, request), cause)
+            _require_allowed(peer, request, _moved(request), cause)
         _log.warning("%s has no files, so the push adds none", listing.top)
 
 

@@ -9,6 +9,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, precondition, rule
 from in_memory import MEMORY
 
+from peer.fleet.pushing.request import NOTHING
 from tests.sim.fleet.losses.commands import ANY, of, pick
 from tests.sim.fleet.losses.serial import Serial, Work
 from tests.sim.fleet.losses.world import BROKEN, World
@@ -46,7 +47,8 @@ class DataSetWorld(World):
         if work.base is not None:
             base = f"v{work.base}" if isinstance(work.base, int) else work.base
             options |= {"base": f"{NAME}@{base}", "remove": work.remove}
-        return self.start(work.files, NAME, tag=work.tags, **options)
+        files = NOTHING if work.base is not None and work.remove and not work.files else work.files
+        return self.start(files, NAME, tag=work.tags, **options)
 
     def advance(self, job):
         super().advance(job)

@@ -329,6 +329,20 @@ def test_a_job_removes_the_last_file_only_on_purpose(world, path):
     assert world.start(path, "d", allow_empty=True, **terms).pushed
 
 
+@pytest.mark.parametrize("tag", ["latest", ()])
+def test_an_empty_volume_removes_files_only_on_purpose(world, tag):
+    terms = {"base": "d@latest", "tag": tag, "remove": "p1"}
+    error = world.start({}, "d", **terms).error
+    assert isinstance(error, NotPushed) and "--allow-empty" in str(error)
+    assert world.files_of("latest") == files("p1/a=1 p2/a=1")
+    assert world.start({}, "d", allow_empty=True, **terms).pushed
+
+
+@pytest.mark.parametrize(("path", "remove"), [(NOTHING, "p1"), ({}, "tmp"), ({}, ())])
+def test_a_job_without_a_directory_or_without_a_loss_needs_no_option(world, path, remove):
+    assert world.start(path, "d", base="d@latest", tag="latest", remove=remove).pushed
+
+
 # -- placed data sets -----------------------------------------------------------------------------
 
 
