@@ -9,13 +9,15 @@ from __future__ import annotations
 
 import io
 import threading
+import time
 from contextlib import ExitStack
 from pathlib import Path
-from typing import BinaryIO
+from typing import BinaryIO, Final
 
 from peer.content.file_filter import NothingSelected
 from peer.fetching.fetcher import Fetcher
 from peer.files.missing import NoSuchFile
+from peer.progress import Fetched
 from peer.reading.file_object import FileObject, SeekableFile, VersionFile, buffered
 from peer.reading.index import Index, listing_of
 from peer.reading.interfaces import HostFiles
@@ -24,9 +26,15 @@ from peer.tasks import Scope
 from peer.transfer.download.options import DownloadOptions
 from peer.transfer.download.request import FetchRequest, ResolvedRequest
 from tracker_raft.errors import BadArgument, NotFound
+from tracker_raft.protocol.fields import ContentId
+from tracker_raft.support.bounded import put_newest
 from tracker_raft.support.system.at_exit import close_at_exit
 
 MODES = ("r", "rb", "br", "rt", "w", "wb", "r+", "rb+", "r+b", "a", "ab")
+RELEASE_CHECK_S: Final = 60.0
+"""How often a peer asks whether a version that it opens has halted or was undone. A program may
+open thousands of its files, and should get neither a request nor a warning for each."""
+RELEASE_CHECKS_MAX: Final = 1024
 
 
 class Opener:
@@ -39,11 +47,29 @@ class Opener:
         self._sources, self._local, self._scope = fetcher.sources, local, Scope()
         self._reader = Reader(fetcher, local, self._scope)
         self._lock, self._users = threading.Lock(), 1
+        self._checked_s: dict[tuple[str, bytes], float] = {}
         close_at_exit(self)
 
     def open(self, request: ResolvedRequest, path: str, *, on_demand: bool) -> VersionFile:
         """Open the file ``path`` of the resolved version for reading. See
         :meth:`peer.peer.Peer.open`."""
+        with ExitStack() as on_error:
+            file = on_error.enter_context(self._file_or_list(request, path, on_demand))
+            self._warn_of_bad_release(request)
+            on_error.pop_all()
+        return file
+
+    def _warn_of_bad_release(self, request: ResolvedRequest) -> None:
+        key, now_s = (request.name, request.content), time.monotonic()
+        with self._lock:
+            if key in self._checked_s and now_s - self._checked_s[key] < RELEASE_CHECK_S:
+                return
+            put_newest(self._checked_s, key, now_s, RELEASE_CHECKS_MAX)
+        content = ContentId(request.content)
+        opened = Fetched(request.destination, content, 0, 0.0, 0, record=request.record)
+        self._local.warn_of_bad_release(request, opened)
+
+    def _file_or_list(self, request: ResolvedRequest, path: str, on_demand: bool) -> VersionFile:
         try:
             file = self._open(request, path, on_demand)
         except (NothingSelected, NotFound) as error:

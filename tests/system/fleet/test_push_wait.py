@@ -247,6 +247,31 @@ def test_lost_replies_leave_one_release_and_one_undo(cluster, tmp_path, monkeypa
     assert f"this is m@v2, whose release as {name} was undone" in caplog.text
 
 
+@pytest.mark.full
+def test_open_warns_of_an_undone_version_but_not_for_each_file(
+    cluster, tmp_path, monkeypatch, caplog
+):
+    own = {"trackers": cluster.endpoints, "agent": False, "deadline_s": 300}
+    push = partial(peer.push, name="m", tag="stable", wait=True, undo_on_failure=True, **own)
+    assert run(cluster, "place", "m@stable", "--at-once", "1").exit_code == 0
+    push(weights(tmp_path, "good"))
+    with pytest.raises(peer.NotRolledOut):
+        push(weights(tmp_path, "broken"))
+    monkeypatch.setattr("peer.fleet.fetching.bad_releases.ASK_S", 300)
+    warning = "this is m@v2, whose release as m@stable was undone"
+    with peer.Peer(cluster.endpoints, agent=False) as reader:
+
+        def read(reference):
+            with reader.open(reference, "weights") as file:
+                return file.read()
+
+        assert read("m@stable") == b"good" and "whose release" not in caplog.text
+        assert read("m") == read("m") == b"broken"
+        assert caplog.text.count(warning) == 1
+        monkeypatch.setattr("peer.reading.opening.RELEASE_CHECK_S", 0)
+        assert read("m") == b"broken" and caplog.text.count(warning) == 2
+
+
 def commit_losing_its_first_reply():
     """The lease stays open, because a client that has lost the reply does not end it."""
     real, lost = StagingClient.commit_stage, []
