@@ -202,7 +202,8 @@ def make_room(destination: Path, part: Path, size: int, entries: int, free: Free
             for left in sorted(sizes, key=sizes.__getitem__, reverse=True):
                 remove_left(left)
                 if is_tight():  # some file systems free blocks only with a sync
-                    fs.sync_file_system(directory)
+                    with suppress(PermissionError):  # Windows allows it to no plain user
+                        fs.sync_file_system(directory)
                 if not is_tight():
                     break
     return free(directory)

@@ -53,6 +53,19 @@ def test_the_partial_of_another_version_gives_way(top, paths, copies, monkeypatc
     assert [*top.glob(".*")] == [unrelated]
 
 
+def test_several_partials_give_way_to_one_fetch(top):
+    with closing(store_for(running := version(top, "one"), top / "dest")) as store:
+        fill(store, running)
+        interrupted(version(top, "two"), top / "dest")
+    first, second = top.glob(".*")
+
+    def free(_):
+        return 0 if first.exists() or second.exists() else 10**9
+
+    download(version(top, "three"), top / "dest", free=free)
+    assert (top / "dest").read_text() == "three"
+
+
 @both_kinds
 def test_the_partial_of_a_running_fetch_stays(top, paths):
     with closing(store_for(old := version(top, "one", *paths), top / "dest")) as running:
