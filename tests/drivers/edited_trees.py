@@ -12,7 +12,10 @@ from peer.files.deliveries.delivered_versions import WrittenVersions
 from peer.files.deliveries.inventory import Inventory
 from peer.files.deliveries.ownership import Ownership
 from peer.files.source.scan import scan
+from tracker_raft.support.system.native import files as fs
 
+IS_POSIX = os.name == "posix"
+"""Windows has no executables, and Wine no symlinks. There, :data:`OLD` has plain files instead."""
 DIRECTORY = None
 LONG_AGO_NS = 10**18
 LARGE = "".join(f"{n:07}\n" for n in range(3 * PIECE // 8))
@@ -22,9 +25,9 @@ OLD = {
     "a/one": "1",
     "a/two": "2",
     "a/empty": "",
-    "a/link": "->one",
+    "a/link": "->one" if IS_POSIX else "one",
     "b/c/three": "3",
-    "b/c/run": "#!r",
+    "b/c/run": "#!r" if IS_POSIX else "run",
     "b/four": "4",
     "hollow": DIRECTORY,
 }
@@ -57,7 +60,7 @@ def published(top, entries):
         elif value.startswith("->"):
             place.symlink_to(value[2:])
         else:
-            place.write_text(value.removeprefix("#!"))
+            place.write_text(value.removeprefix("#!"), newline="")
             place.chmod(0o755 if value.startswith("#!") else 0o644)
     return scan(top, piece_bytes=PIECE)
 
@@ -67,7 +70,8 @@ def statuses(top):
     found = {}
     for directory, directories, files in os.walk(top):
         for name in (*directories, *files):
-            found[os.path.relpath(f"{directory}/{name}", top)] = os.lstat(f"{directory}/{name}")
+            place = f"{directory}/{name}"
+            found[os.path.relpath(place, top).replace(os.sep, "/")] = os.lstat(place)
     return found
 
 
@@ -88,7 +92,7 @@ def described(top):
 def age(top):
     """Date all entries far back, so that a new date shows however fast the machine is."""
     for path in statuses(top):
-        os.utime(top / path, ns=(LONG_AGO_NS, LONG_AGO_NS), follow_symlinks=False)
+        fs.set_times(top / path, (LONG_AGO_NS, LONG_AGO_NS))
 
 
 def with_new_date(top):

@@ -179,7 +179,10 @@ class Spare:
         with writable(place):
             while names := set(os.listdir(place)) - seen:  # a program may still be saving there
                 seen |= names
-                for inner in (path_in(path, name) for name in sorted(names)):
+                # A repeated edit replaces NAME.kept. Its old link must be gone by then, or that
+                # would look like another edit.
+                ordered = sorted(names, key=lambda name: (".kept" not in name, name))
+                for inner in (path_in(path, name) for name in ordered):
                     if (yield self._clear(inner, has_parent=is_there)):
                         continue
                     if is_there and self._brings_back:

@@ -3,7 +3,7 @@
 import os
 
 import pytest
-from edited_trees import LARGE, described, inodes, published
+from edited_trees import IS_POSIX, LARGE, described, inodes, published
 from live_folders import NAME, lab_in
 
 from peer.files.deliveries import known_files
@@ -17,8 +17,10 @@ from peer.fleet.store.copying import copy_out
 from tracker_raft.errors import LocalError
 from tracker_raft.support.system.native import stamps as stats
 
-ONE = {"config": "1", "large": LARGE, "old/shard": "old", "same": "same", "to": "->same"}
-TWO = {"config": "2", "large": LARGE + "!", "new/shard": "new", "same": "same", "to": "->config"}
+ONE = {"config": "1", "large": LARGE, "old/shard": "old", "same": "same"}
+TWO = {"config": "2", "large": LARGE + "!", "new/shard": "new", "same": "same"}
+if IS_POSIX:
+    ONE["to"], TWO["to"] = "->same", "->config"
 THREE = TWO | {"config": "3", "same": "changed"}
 
 
@@ -232,6 +234,14 @@ def test_the_same_edit_is_kept_only_once(lab):
         write(lab.copy, {"config": text})
     lab.update()
     assert described(lab.copy) == ONE | {"config.kept": "cache", "config.kept-2": "other"}
+
+
+def test_the_same_edit_is_kept_only_once_if_the_whole_folder_is_replaced(lab):
+    for entries in ONE, TWO, ONE:
+        release(lab, entries)
+        lab.update()
+        write(lab.copy, {"config": "cache"})
+    assert described(lab.copy) == ONE | {"config": "cache", "config.kept": "cache"}
 
 
 def test_own_files_do_not_move_through_a_new_symlink(lab, update):
