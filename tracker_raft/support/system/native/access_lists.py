@@ -76,3 +76,18 @@ def private(user: str, *, is_directory: bool) -> str:
 def grants_in(sddl: str) -> list[tuple[str, str, str]]:
     """Return the kind, the rights and the SID of each entry, however it has come there."""
     return _ENTRY.findall(sddl)
+
+
+def admit_alike(one: str, other: str) -> bool:
+    """Return whether two ACLs let the same users read and write. Those of a file and of a directory
+    differ in their details, even if both are inherited from the same parent."""
+    return _outline(one) == _outline(other)
+
+
+def _outline(sddl: str) -> set[tuple[str, str, int]]:
+    return {
+        (kind, who, use)
+        for kind, rights, who in grants_in(sddl)
+        for use in (_READ, _WRITE)
+        if _mask(rights) & use and who != "CO"  # only a directory has it, for its new entries
+    }

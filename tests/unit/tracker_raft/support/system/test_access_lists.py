@@ -2,7 +2,7 @@
 
 import pytest
 
-from tracker_raft.support.system.native.access_lists import access_in, private
+from tracker_raft.support.system.native.access_lists import access_in, admit_alike, private
 
 ME, OTHER = "S-1-5-21-1-2-3-1001", "S-1-5-21-1-2-3-1002"
 PROFILE = f"(A;OICIID;FA;;;SY)(A;OICIID;FA;;;BA)(A;OICIID;FA;;;{ME})"
@@ -41,3 +41,18 @@ def test_what_other_users_may_do(acl, others):
 )
 def test_the_owner(sddl, owner):
     assert access_in(sddl, {ME}).owner == owner
+
+
+@pytest.mark.parametrize(
+    ("of_file", "is_alike"),
+    [
+        pytest.param("(A;ID;0x1200a9;;;BU)(A;ID;0x1301bf;;;AU)", True, id="inherited"),
+        pytest.param("(A;;0x1301bf;;;AU)", False, id="fewer users"),
+        pytest.param("(A;;FR;;;BU)(A;;FR;;;AU)", False, id="nobody writes"),
+        pytest.param(f"(D;;FR;;;{OTHER})(A;;FR;;;BU)(A;;0x1301bf;;;AU)", False, id="a denial"),
+    ],
+)
+def test_whether_a_directory_admits_the_users_of_a_file(of_file, is_alike):
+    below_a_drive = "(A;OICIID;0x1200a9;;;BU)(A;ID;0x1301bf;;;AU)(A;OICIIOID;SDGXGWGR;;;AU)"
+    of_directory = f"D:AI{PROFILE}{below_a_drive}(A;OICIIOID;GA;;;CO)"
+    assert admit_alike(f"D:{PROFILE.replace('OICI', '')}{of_file}", of_directory) is is_alike

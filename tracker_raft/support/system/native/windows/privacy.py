@@ -100,6 +100,8 @@ def copy_access(old: Place, new: Place) -> None:
     present, new_kind = _acl_and_kind(new)
     if kind != stat.S_IFLNK and wanted != present:
         if new_kind == stat.S_IFDIR != kind:  # that of a file passes nothing down
+            if access_lists.admit_alike(_as_text(wanted), _as_text(present)):
+                return
             wanted = descriptors.private(is_directory=True)
         try:
             with api.closing(api.opened(new, _WRITE_ACL, follows=False)) as handle:
@@ -111,7 +113,11 @@ def copy_access(old: Place, new: Place) -> None:
 
 
 def _grants(descriptor: bytes) -> object:
-    return access_lists.grants_in(descriptors.as_text(descriptor, descriptors.ACL))
+    return access_lists.grants_in(_as_text(descriptor))
+
+
+def _as_text(descriptor: bytes) -> str:
+    return descriptors.as_text(descriptor, descriptors.ACL)
 
 
 def _acl_and_kind(path: Place) -> tuple[bytes, int]:
