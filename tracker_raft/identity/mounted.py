@@ -13,7 +13,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from tracker_raft.errors import LocalError
-from tracker_raft.support.system.native import privacy
+from tracker_raft.support.system.native import privacy, processes
 from tracker_raft.support.system.native import stamps as stats
 from tracker_raft.support.system.own_files import (
     make_directories,
@@ -24,7 +24,7 @@ from tracker_raft.support.system.own_files import (
 from tracker_raft.support.system.user_dirs import APP, user_state
 
 RENEWED = "renewed"
-TEMPORARY = Path("/tmp")
+TEMPORARY = Path(processes.temporary_directory())
 """The fallback location of renewed certificates, for containers whose home directory is
 read-only."""
 

@@ -101,9 +101,11 @@ def _may_enter(directory: str) -> bool:
 
 
 def _place_for(kind: str, find: Callable[..., Path]) -> Path | None:
-    if part := processes.USER_SUBDIRECTORIES.get(kind):
-        return _place(lambda app: find() / app / part)
-    return _place(find)
+    if not (part := processes.USER_SUBDIRECTORIES.get(kind)):
+        return _place(find)
+    # platformdirs ignores these variables on Windows, but errors and the manual advise them.
+    named = Path(os.environ.get(f"XDG_{kind.upper()}_HOME", ""))
+    return _place(lambda app: named / app if named.is_absolute() else find() / app / part)
 
 
 def _place(find: Callable[[str], Path]) -> Path | None:

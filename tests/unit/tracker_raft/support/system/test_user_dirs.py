@@ -25,7 +25,7 @@ def _no_home(
 ) -> Iterator[None]:
     """platformdirs as it is, and as it was before 4.3."""
 
-    def nowhere(app: str) -> Path:
+    def nowhere(app: str = "") -> Path:
         if request.param == "raises":
             raise RuntimeError("could not determine the home directory")
         return Path("~/.local", app)
@@ -34,7 +34,7 @@ def _no_home(
         name = f"user_{kind}_path"
         assert getattr(platformdirs, name)
         monkeypatch.setattr(platformdirs, name, nowhere)
-    for variable in ("P2P_STATE_DIR", "P2P_HASH_CACHE", "P2P_TRACKERS"):
+    for variable in ("P2P_STATE_DIR", "XDG_STATE_HOME", "P2P_HASH_CACHE", "P2P_TRACKERS"):
         monkeypatch.delenv(variable, raising=False)
     monkeypatch.chdir(tmp_path)
     yield
