@@ -8,6 +8,7 @@ import sys
 assert sys.platform == "win32"
 
 import ctypes
+import operator
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager
 from ctypes.wintypes import BOOL, DWORD, HANDLE, INT, LPCWSTR, LPVOID, LPWSTR
@@ -96,7 +97,7 @@ def creation_time(process: int) -> int:
 
 def process_handle(pid: int, access: int) -> AbstractContextManager[int]:
     """Open a process for a block. Raises :class:`ProcessLookupError` or another ``OSError``."""
-    handle = OpenProcess(access, False, pid)
+    handle = OpenProcess(access, False, operator.index(pid))  # ctypes raises no TypeError
     if not handle and ctypes.get_last_error() == _INVALID_PARAMETER:
         raise ProcessLookupError(f"there is no process {pid}")
     return closing(checked(handle))
