@@ -601,7 +601,9 @@ class UploadConnection:
         self.sent_last.append((request.content, run))
         payload: Sequence[Span | bytes] = spans
         # Smaller pieces are gathered in a buffer, and those that may change are checked one by one.
-        if content.manifest.piece_bytes > SMALL_BYTES and not isinstance(content, LosingFiles):
+        # Where no file may stay open, each piece passes through a buffer of its size.
+        is_joined = MAY_KEEP_OPEN and content.manifest.piece_bytes > SMALL_BYTES
+        if is_joined and not isinstance(content, LosingFiles):
             payload = [span for span, _ in joined(spans)]
         result: dict[str, object] = {"bytes": total}
         with self._host.turn(self, total):

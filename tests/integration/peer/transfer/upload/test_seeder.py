@@ -52,6 +52,15 @@ def test_it_serves_what_is_asked(world: World) -> None:
     wait_until(lambda: world.seeders["seeder"].bytes_sent == 4 * PIECE, "the bytes are counted")
 
 
+def test_a_run_of_large_pieces_is_whole_where_no_file_may_stay_open(world, monkeypatch):
+    """Broken if Windows sends only the first piece of a run."""
+    monkeypatch.setattr(upload, "SMALL_BYTES", 0)
+    monkeypatch.setattr(upload, "MAY_KEEP_OPEN", False)
+    content = world.seed(path := world.random_file(10))
+    with Asker(world.seeders["seeder"].address) as asker:
+        assert asker.payload(asker.ask(GetPieces(content, 0, 10))["bytes"]) == path.read_bytes()
+
+
 def test_bytes_are_counted_before_they_arrive(world: World, monkeypatch) -> None:
     """Broken if a push that ends at once reports less than its agents have received."""
     content, send_file, lacking = world.seed(world.random_file(10)), Channel.send_file, []
