@@ -10,6 +10,7 @@ from contextlib import ExitStack
 
 from waiting import LIMIT_S
 
+from peer.transfer.protocol import channel
 from peer.transfer.protocol.channel import Channel
 from tracker_raft.config import Address
 
@@ -67,7 +68,7 @@ class Middle:
         return self
 
     def __exit__(self, *exc: object) -> None:
-        self._listener.shutdown(socket.SHUT_RDWR)
+        channel.close(self._listener)
         self._threads[0].join()
         for end in self._threads[1:]:
             end.join(LIMIT_S)

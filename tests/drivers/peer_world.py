@@ -32,6 +32,7 @@ from peer.transfer.announce.trackers import PeerFinder
 from peer.transfer.download.downloader import Download
 from peer.transfer.download.errors import NoSource
 from peer.transfer.download.interfaces import TrackerView
+from peer.transfer.protocol import channel
 from peer.transfer.protocol import connection as peer_connection
 from peer.transfer.upload.announcements import Announcements
 from peer.transfer.upload.connection import UploadConnection
@@ -298,8 +299,7 @@ class World:
         acceptor.start()
 
         def end() -> None:
-            listener.shutdown(socket.SHUT_RDWR)
-            listener.close()
+            channel.close(listener)
             acceptor.join()
             for connection in accepted:
                 try:

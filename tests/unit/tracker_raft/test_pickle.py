@@ -7,6 +7,8 @@ import dataclasses
 import importlib
 import pickle
 import pkgutil
+import re
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -28,13 +30,15 @@ from tracker_raft.protocol.signatures import Signature
 from tracker_raft.testing.linearizability import NotLinearizable, Register, check
 
 PACKAGES = (tracker_raft, peer)
+FOREIGN = "posix|fleet|gateways|origins|service" if sys.platform == "win32" else "windows"
+"""The modules that need another system."""
 
 
 def all_errors() -> Iterator[type[BaseException]]:
     """Every exception class that a module of the packages defines."""
     for package in PACKAGES:
         for found in pkgutil.walk_packages(package.__path__, f"{package.__name__}."):
-            if not found.name.endswith("__main__") and ".native.windows." not in found.name:
+            if not re.search(rf"\.({FOREIGN})\.|__main__$", found.name):
                 module = importlib.import_module(found.name)
                 for value in vars(module).values():
                     is_error = isinstance(value, type) and issubclass(value, BaseException)

@@ -1,7 +1,6 @@
 """If a test here fails, a single file misses the folder that was named, or harms what is in it."""
 
 import re
-import shlex
 
 import pytest
 from click.testing import CliRunner
@@ -15,6 +14,7 @@ from peer.fetching.destinations import kind_of
 from peer.files.source.scan import scan
 from tracker_raft.errors import BadRequest, LocalError
 from tracker_raft.protocol.records import FileRecord
+from tracker_raft.support.system.native import shell
 
 
 def texts(top):
@@ -48,7 +48,7 @@ def get(*words, status=0):
 
 
 def advised_output(text):
-    return shlex.split(re.search(r"-o ('[^']+'|\S+)", text)[0])
+    return shell.split(re.search(r"-o ('[^']+'|\S+)", text)[0])
 
 
 def test_a_file_goes_into_a_folder_and_replaces_only_its_namesake(ann, folder):

@@ -255,8 +255,8 @@ def test_a_shared_file_with_the_same_bytes_stays_shared(tmp_path, how):
         peer.fetch("shared", tmp_path / "before")
         if how == "restored":
             put_in_place(path, LARGE)
-        os.utime(path, ns=(7, 7))
-        wait_until(lambda: withdrawn or source.mtime_ns == 7, "the file to be hashed again")
+        os.utime(path, ns=(700, 700))
+        wait_until(lambda: withdrawn or source.mtime_ns == 700, "the file to be hashed again")
         assert peer.fetch("shared", tmp_path / "after").path.read_bytes() == LARGE
         assert not withdrawn
 

@@ -41,7 +41,7 @@ def hashed(top, monkeypatch):
     paths, real = [], intact_pieces._hashed
 
     def counted(source, *more):
-        paths.append(os.path.relpath(source.path, top))
+        paths.append(os.path.relpath(source.path, top).replace(os.sep, "/"))
         return real(source, *more)
 
     monkeypatch.setattr(intact_pieces, "_hashed", counted)
@@ -90,7 +90,7 @@ def test_an_edit_takes_only_its_piece_away_until_the_bytes_return(files, top):
     assert lost(files) == set()
     overwrite(top / "large", PIECE, b"x")
     wait_until(lambda: lost(files, samples=True) == {("large", 1)}, "one piece is lost")
-    (top / "large").write_text(LARGE + "a line more")
+    (top / "large").write_text(LARGE + "a line more", newline="")
     wait_until(lambda: not lost(files, samples=True), "it is back")
 
 

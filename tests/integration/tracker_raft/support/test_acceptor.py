@@ -27,7 +27,6 @@ from tracker_raft.support.net import local_users
 from tracker_raft.support.net.acceptor import NEW_AT_ONCE, Acceptor
 from tracker_raft.support.net.admission import Admission, AdmissionLimits, ConnectionSlot, is_local
 from tracker_raft.support.net.local_users import LocalUsers
-from tracker_raft.support.system.native.posix import callers
 
 WAIT_S = 60.0
 
@@ -421,6 +420,8 @@ def test_users_of_this_machine_are_told_apart() -> None:
 
 
 def test_without_sock_diag_the_tables_name_the_user_or_it_counts_as_a_stranger(tmp_path) -> None:
+    from tracker_raft.support.system.native.posix import callers
+
     users = LocalUsers()  # it is not opened
     with (
         socket.create_server(("127.0.0.1", 0)) as listener,

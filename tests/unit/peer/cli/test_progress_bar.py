@@ -19,7 +19,7 @@ from tracker_raft.fleet.protocol.placements import RolloutState
 def test_the_bar_and_the_remaining_time_stay(width, title, note):
     """Broken: a long title or note pushes them off the line."""
     clock, out = [0.0], io.StringIO()
-    console = Console(file=out, width=width, color_system=None)
+    console = Console(file=out, width=width, color_system=None, legacy_windows=False)
     bars = Progress(Line(console), console=console, get_time=lambda: clock[0])
     task = bars.add_task(title, total=1000, note=note)
     for done in 400, 500:

@@ -118,7 +118,8 @@ def test_a_published_environment_gets_a_warning(tmp_path, caplog):
 def test_an_exclusion_from_the_working_directory_is_refused(tmp_path, monkeypatch, pattern, meant):
     make(tmp_path, ["p/a", "p/secret.csv", "p/sub/b"])
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setenv("HOME", str(tmp_path))
+    for variable in "HOME", "USERPROFILE":
+        monkeypatch.setenv(variable, str(tmp_path))
     with pytest.raises(BadRequest) as refusal:
         listed("p", exclude=pattern.format(tmp_path))
     assert f"Write {meant};" in str(refusal.value)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import shlex
 import signal
 from collections.abc import Callable
 from pathlib import Path
@@ -13,6 +12,7 @@ from click.testing import CliRunner
 from tracker_raft.cli.group import main
 from tracker_raft.cli.watch import _resume_command
 from tracker_raft.node.options import node_config
+from tracker_raft.support.system.native import shell
 
 PREFIXES = ["", "models/", "two words/", "it's"]
 
@@ -20,7 +20,7 @@ PREFIXES = ["", "models/", "two words/", "it's"]
 @pytest.mark.parametrize("prefix", PREFIXES)
 def test_what_a_stopped_watch_says_goes_on_with_the_same_names(prefix: str) -> None:
     """Broken: who pastes the line is told of names that were not asked for."""
-    words = shlex.split(_resume_command(prefix, (104, 3)))
+    words = shell.split(_resume_command(prefix, (104, 3)))
     assert words == ["p2p-cluster", "watch", *([prefix] if prefix else []), "--from", "104.3"]
 
 

@@ -1,7 +1,6 @@
 """A suggested command asks the cluster that the user's own command asked."""
 
 import json
-import shlex
 
 import click
 import pytest
@@ -15,9 +14,10 @@ from tracker_raft.cli.selection import trackers_option
 from tracker_raft.errors import Conflict
 from tracker_raft.support.output.hints import command_line, quoted_command
 from tracker_raft.support.output.printing import echo
+from tracker_raft.support.system.native import shell
 
 TYPED = ("--data-dir", "a b'c", "--identity", "none")
-ADDED = shlex.join(TYPED)
+ADDED = shell.join(TYPED)
 ADMIT = "to admit it, this host's user runs `p2p-cluster trust 0a1b --namespace m{}`"
 
 
@@ -64,7 +64,7 @@ def test_a_shell_gets_the_same_words(name):
     for text, end in (quoted_command("ls", name), "'"), (f": {command_line('ls', name)}", ""):
         message = json.loads(run(text, "--json", *TYPED).stderr)["message"]
         line = message[message.index("p2p-cluster") :].removesuffix(end)
-        assert shlex.split(line) == ["p2p-cluster", "ls", name, *TYPED]
+        assert shell.split(line) == ["p2p-cluster", "ls", name, *TYPED]
 
 
 @pytest.mark.parametrize(

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import inspect
-import shlex
 
 import click
 import pytest
@@ -19,6 +18,7 @@ from tracker_raft.cli.selection import (
 from tracker_raft.cluster import single_trackers
 from tracker_raft.cluster.single_trackers import own_trackers, recorded
 from tracker_raft.identity.issuer import Issuer
+from tracker_raft.support.system.native import shell
 
 OPTIONS = {"--trackers", "--data-dir", "--config", "--identity"}
 
@@ -87,7 +87,7 @@ def test_several_trackers_are_named_with_the_typed_command(tmp_path, words):
         found = CliRunner().invoke(main, words)
     assert found.exit_code == 2
     for name in ("a b", "c"):
-        assert shlex.join([*words, "--data-dir", str(tmp_path / name)]) in found.stderr
+        assert shell.join([*words, "--data-dir", str(tmp_path / name)]) in found.stderr
 
 
 def test_nobody_signs_with_a_trackers_key_by_accident(tmp_path):

@@ -14,6 +14,7 @@ from pathlib import Path
 import pytest
 from authorities import NOW
 from certified_client import CertifiedPeers
+from destinations import needs_root
 from middle import Change, Middle
 from peer_world import Gate, quota, small_pieces
 from waiting import LIMIT_S
@@ -137,7 +138,7 @@ def test_a_listener_sees_no_piece(cluster: CertifiedPeers, tmp_path: Path) -> No
             assert seen == [pieces == "clear"] * 2
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="only root can act as another user")
+@needs_root
 def test_another_user_of_the_machine_sees_no_piece(cluster: CertifiedPeers, tmp_path: Path) -> None:
     """Broken: who gets the port that a peer had before passes the handshakes on to another peer,
     and reads what both send, or goes on in the place of one."""
