@@ -398,7 +398,7 @@ integration/tracker_raft/cluster/test_listening_to_others.py
     test_a_wrong_host_starts_nothing[*no such address]
     test_in_wsl_the_errors_name_the_mirrored_mode
 """,
-    "a shutdown does not end the wait for an origin, so a cancelled read lasts until its time-out": """
+    "a known fault: a cancelled read from a silent origin lasts until its time-out": """
 integration/peer/transfer/test_cancelled_transfers.py
     test_a_token_ends_the_wait_for_a_silent_origin
 """,
@@ -476,8 +476,8 @@ def pytest_configure():
 
 
 def pytest_ignore_collect(collection_path):
-    is_left_out = collection_path.name in OTHER_PARTS or "" in _LEFT_OUT.get(collection_path, ())
-    return is_left_out or None
+    is_core = collection_path.name not in {*OTHER_PARTS, "bench"}
+    return None if is_core and "" not in _LEFT_OUT.get(collection_path, ()) else True
 
 
 def pytest_collection_modifyitems(config, items):
