@@ -363,7 +363,7 @@ integration/peer/fetching/test_refused_entries.py
     test_a_file_that_is_renamed_to_a_refused_name_holds_up_no_other
     test_a_refused_name_is_named_and_arrives_once_it_is_renamed
     test_any_other_version_fails_with_the_true_cause
-    test_of_two_names_that_are_one_the_older_keeps_its_bytes[CAF\xc9]
+    test_of_two_names_that_are_one_the_older_keeps_its_bytes[CAF*]
 integration/peer/files/test_selecting_files.py
     test_a_dry_run_needs_no_tracker_and_reads_no_file
     test_only_selected_files_are_shared
