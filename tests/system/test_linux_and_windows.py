@@ -116,7 +116,7 @@ def test_a_live_folder_goes_to_windows_and_back(machines):
 
 
 def test_a_folder_is_sent_to_windows_and_back(machines):
-    files = {"notes.txt": b"a\r\nb\n\x1a", "données/large": LARGE}
+    files = {"notes.txt": b"a\r\nb\n\x1a", "données/runs of pieces": os.urandom(24 << 20)}
     write(machines[0].top / "sent", files)
     for (one, other), path in zip((machines, machines[::-1]), ("sent", "sent2"), strict=True):
         sender = one.start("send", path, "--listen", "127.0.0.1")

@@ -128,6 +128,7 @@ VALUES: dict[str, Any] = {
     "FoundFile": peer.FoundFile(FILE, "a/b", 5),
     "FoundFiles": peer.FoundFiles((peer.FoundFile(FILE, "a", None),), ((FILE, "no peer"),)),
     "Fetched": peer.Fetched(Path("x"), ContentId(ID), 5, 0.1, 1, ("p lied",), (("q", 5),)),
+    "Received": peer.Received(Path("x"), 5, 0.1, 1, 0, (".git",), True),
     "FileEntry": MANIFEST.files[0],
     "FileRecord": FILE,
     "Pushed": peer.Pushed(FILE, (), (), False, "stable", 1),
