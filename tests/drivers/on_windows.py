@@ -18,6 +18,7 @@ from each_run import OTHER_PARTS
 from tracker_raft.support.system.native import files
 from tracker_raft.support.system.native.windows import files as windows_files
 from tracker_raft.support.system.native.windows.callers import Callers
+from tracker_raft.support.system.native.windows.renames import patiently
 
 TESTS = Path(__file__).parents[1]
 
@@ -473,6 +474,9 @@ def pytest_configure():
         # Wine can take seconds for its table of sockets. So servers in this process take each
         # caller for their own user. tests/windows/test_local_callers.py asks the real question.
         Callers.ask = lambda self, _: self.own()
+        # Wine grants no oplocks, which make a test's save wait for a read of the product.
+        replace = Path.replace
+        Path.replace = lambda self, target: patiently(lambda: replace(self, target), target)
 
 
 def pytest_ignore_collect(collection_path):

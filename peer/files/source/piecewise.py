@@ -43,8 +43,9 @@ class Piecewise:
             self.__exit__()
 
     def status(self) -> os.stat_result:
-        """Return the status of the file, from no earlier than the end of the last read."""
-        return self._at_close if self._fd is None and self._at_close else stats.status(self.fd)
+        found = stats.status(self.fd)
+        self.rest()
+        return found
 
     def __enter__(self) -> Self:
         return self
