@@ -56,7 +56,7 @@ def _seconds(contender: Contender, giver: Host, taker: Host, name: str) -> float
 def send(folder: Path, scale: Scale) -> Iterator[Figure]:
     if shutil.which("croc") is None:
         raise RuntimeError("croc is not installed; conda-forge has it")
-    mib, files = scale.of(1024), scale.of(10_000)
+    mib, files = scale.of(1024), scale.of(1_000)
     with bare_hosts(2, folder) as (giver, taker):
         rival = f"croc {giver.run('croc', '--version').split()[-1].lstrip('v')}, without a sync"
         random_file(giver.home / "small", MIB)
