@@ -7,7 +7,6 @@ name, and the label has the real one.
 from __future__ import annotations
 
 import hashlib
-import os
 from collections.abc import Mapping, Sequence
 from typing import Final, Self
 from urllib.parse import quote, unquote
@@ -61,9 +60,8 @@ class Label(Struct, frozen=True):
         return cls(name, tuple(map(unquote, paths)), int(count), meta.get("source", ""))
 
 
-def identity_of(status: os.stat_result) -> str:
-    numbers = status.st_dev, status.st_ino, status.st_ctime_ns
-    return hashlib.sha256(repr(numbers).encode()).hexdigest()[:16]
+def identity_of(stamps: bytes) -> str:
+    return hashlib.sha256(stamps).hexdigest()[:16]
 
 
 def _quoted(text: str) -> str:

@@ -29,6 +29,7 @@ from peer.files.destination import INTO, Occupied, explained, part_path
 from peer.files.open_files import sync_name, sync_path
 from peer.files.partials.leftovers import existing_partial
 from peer.files.partials.partial import remove_left
+from peer.files.source.hash_cache import stamps_of
 from peer.progress import Fetched, Progress
 from peer.support.scratch import scratch_directory
 from peer.transfer.download.downloader import Download
@@ -56,7 +57,7 @@ class Received(AsJson):
 
     Attributes:
         path: The file or directory that has arrived.
-        bytes: The size of its files together.
+        bytes: The size of its files together, in bytes.
         seconds: How many seconds the transfer took.
         peers: The number of machines that sent at least one piece.
         bytes_resumed: The bytes that were on disk already.
@@ -237,7 +238,7 @@ def _check_not_hidden(chosen: ResolvedRequest) -> None:
 def _check_not_source(place: Path, label: Label) -> None:
     """A sender who tries the line would otherwise learn that the files have arrived."""
     with suppress(OSError):
-        if identity_of(stats.status(place)) == label.source:
+        if identity_of(stamps_of(stats.status(place))) == label.source:
             raise Occupied(
                 f"{place} is the very one that is being sent; nothing was fetched. The line is for "
                 f"the receiver. To try it here, name a new path with -o PATH (dest)"

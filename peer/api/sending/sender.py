@@ -14,6 +14,7 @@ from peer.api.sending.station import places_for, station
 from peer.assembly import preloading
 from peer.assembly.fetching_peer import parts_of
 from peer.files.source import scan
+from peer.files.source.hash_cache import stamps_of
 from peer.files.source.offered import list_path
 from peer.files.source.selection import Selection
 from peer.transfer.announce.publishing import publish_one
@@ -94,7 +95,8 @@ def send(
         def withdrawn(reason: str) -> None:
             sending._end(LocalError(f"the files are no longer served: {reason}. Send them again"))
 
-        meta = Label.fitting(name, left_out, identity_of(stats.status(listing.top))).to_meta()
+        source = identity_of(stamps_of(stats.status(listing.top)))
+        meta = Label.fitting(name, left_out, source).to_meta()
         service = parts_of(peer).service
         publish_one(
             peer.client,
