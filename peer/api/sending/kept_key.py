@@ -12,7 +12,6 @@ import glob
 import os
 from collections.abc import Iterable
 from contextlib import suppress
-from copy import copy
 from pathlib import Path
 from typing import Final
 
@@ -36,7 +35,7 @@ class KeptKey:
     """The key file of one receiver with one token. No method raises for a file."""
 
     def __init__(self, token: JoinToken) -> None:
-        self._password, self._end = token.secret, f".key.{token.authority.hex()[:8]}.part"
+        self._token, self._end = token, f".key.{token.authority.hex()[:8]}.part"
         self._fd: int | None = None
         self.path: Path | None = None
 
@@ -46,7 +45,7 @@ class KeptKey:
             with suppress(OSError, ValueError, TypeError, UnsupportedAlgorithm):
                 if (fd := self._hold(path)) is not None:
                     text = fs.read_at(fd, _BYTES_MAX, 0)
-                    key = serialization.load_pem_private_key(text, self._password)
+                    key = serialization.load_pem_private_key(text, self._token.secret)
                     return key.private_bytes(*_FORM, serialization.NoEncryption())
             self.close()
         return None
@@ -59,10 +58,9 @@ class KeptKey:
 
     def move_to(self, key: bytes, destination: Path) -> None:
         """Put ``key`` beside the partial of ``destination``, unless it is beside another one."""
-        if (earlier := self.path) is not None and not earlier.name.startswith(_EARLY):
+        if self.destination is not None:
             return
-        beside = copy(self)
-        beside._fd = beside.path = None
+        beside = KeptKey(self._token)
         if beside._write(key, _place(destination, self._end)):
             self.remove()
             self._fd, self.path = beside._fd, beside.path
@@ -75,7 +73,7 @@ class KeptKey:
         return self.path.with_name(self.path.name[1 : -len(self._end)])
 
     def _write(self, key: bytes, path: Path) -> bool:
-        encryption = serialization.BestAvailableEncryption(self._password)
+        encryption = serialization.BestAvailableEncryption(self._token.secret)
         text = private_key(key).private_bytes(*_FORM, encryption)
         try:
             if (fd := self._hold(path, os.O_CREAT | os.O_EXCL)) is not None:

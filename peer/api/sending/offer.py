@@ -87,7 +87,7 @@ class Sending:
         until_s = math.inf if seconds is None else time.monotonic() + seconds
         with self._changed:
             while not self._has_ended and (left_s := until_s - time.monotonic()) > 0:
-                self._changed.wait(min(left_s, LOOK_S))  # Windows interrupts no longer wait
+                self._changed.wait(min(left_s, LOOK_S))  # on Windows, Ctrl-C ends no wait
             if self._error is not None:
                 raise self._error
             return self._has_ended
