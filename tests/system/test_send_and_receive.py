@@ -22,14 +22,14 @@ LARGE = random.Random(0).randbytes(8 << 20)
 class Host:
     def __init__(self, top, space, ends):
         self.top, self.space, self._ends = top, space, ends
-        for name in ("home", "work"):
+        for name in ("home", "desk"):
             (top / name).mkdir(parents=True)
 
     def start(self, *words):
         kept = {k: v for k, v in os.environ.items() if not k.startswith(("P2P_", "XDG_"))}
         process = subprocess.Popen(
             [*self.space.enter, sys.executable, "-m", "peer", *words],
-            cwd=self.top / "work",
+            cwd=self.top / "desk",
             env=kept | {"HOME": str(self.top / "home")},
             stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,
@@ -55,8 +55,8 @@ def hosts(own_machine):
         for name, address in ("ann", "10.9.0.1"), ("bob", "10.9.0.2"):
             plug_in(space := ends.enter_context(closing(Namespace())), address, hub)
             made.append(Host(own_machine / name, space, ends))
-        (own_machine / "ann/work/photos").mkdir()
-        (own_machine / "ann/work/photos/large").write_bytes(LARGE)
+        (own_machine / "ann/desk/photos").mkdir()
+        (own_machine / "ann/desk/photos/large").write_bytes(LARGE)
         yield made
     assert not [*own_machine.glob("*/home/*")]
     wait_until(lambda: not [*(own_machine / "tmp").iterdir()], "no temporary files")
@@ -79,8 +79,8 @@ def test_the_printed_line_works_and_resumes_after_a_kill(hosts):
     assert sender.poll() is None
     status, out, _ = bob.run(*line)
     assert (status, "of it was here" in out) == (0, True)
-    assert [one.name for one in (bob.top / "work").iterdir()] == ["photos"]
-    assert (bob.top / "work/photos/large").read_bytes() == LARGE
+    assert [one.name for one in (bob.top / "desk").iterdir()] == ["photos"]
+    assert (bob.top / "desk/photos/large").read_bytes() == LARGE
     status, out, err = ended(sender)
     assert (status, out) == (0, "")
     assert "ports 7600 and 7601 of 10.9.0.1" in err
@@ -93,7 +93,7 @@ def test_without_a_route_both_ends_fail_and_say_why(hosts):
     bob.space.ip("link set eth0 down")
     status, _, err = bob.run("receive", token)
     assert (status, "no relay" in err, "7600 and 7601 of 10.9.0.1" in err) == (1, True, True)
-    assert not [*(bob.top / "work").iterdir()]
+    assert not [*(bob.top / "desk").iterdir()]
     sender.send_signal(signal.SIGTERM)
     status, _, err = ended(sender)
     assert (status, "0 of 1 had received everything" in err) == (130, True)
