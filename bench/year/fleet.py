@@ -135,7 +135,7 @@ class Fleet:
         )
 
     def _store(self, host: str) -> ContentStore:
-        return ContentStore(self._top / host / ".cache/p2p-cluster/store")
+        return ContentStore(self._top / host / ".local/share/p2p-cluster-store")
 
     def footprints(self) -> dict[tuple[str, int], Footprint]:
         """Measure each process, by its name and id."""

@@ -18,7 +18,7 @@ from peer.fleet.agent_socket.location import connect, silence_beside, sockets_of
 from peer.fleet.cli import store_layouts
 from peer.fleet.store.layout import FORMAT
 from peer.fleet.store.local.directory import PATHS
-from peer.fleet.store.local.location import store_beside
+from peer.fleet.store.local.location import default_places, store_beside
 from peer.fleet.store.local.places import Kind, recorded, targets
 from peer.gateways.cli.hub_links import hub_links
 from peer.gateways.hub.cache import default_cache
@@ -66,7 +66,7 @@ def survey(agent: str | None, stores: Sequence[Path], data_dirs: Sequence[Path])
     ``stores`` and ``data_dirs`` add to the recorded ones. Raises :class:`LocalError` if an agent
     runs whose process cannot be identified."""
     found, state, cache = Survey(), user_state(), user_cache()
-    known = [*stores, *recorded(Kind.STORE), *([cache / "store"] if cache else [])]
+    known = [*stores, *recorded(Kind.STORE), *default_places()]
     known += targets(state / "stores") if state else served_stores(agent)
     _find_stores(found, _own(known), agent)
     started = targets(state / own_clusters.LINKS) if state else []

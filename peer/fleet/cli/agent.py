@@ -20,8 +20,9 @@ from peer.cli.options import (
     signed_by_option,
 )
 from peer.fleet.agent_socket.location import WORKERS_SOCKET, find_socket
-from peer.fleet.cli.options import default_store, store_option
+from peer.fleet.cli.options import store_option
 from peer.fleet.store.local.directory import Readers, with_servers
+from peer.fleet.store.local.location import default_store
 from peer.fleet.store.reserve import Reserve, reserve_of
 from peer.gateways.cli.hub import mirror_meant, mirror_options
 from peer.gateways.cli.options import oci_meant, oci_options, s3_meant, s3_options
@@ -167,7 +168,7 @@ def _share_or_size(text: str) -> Reserve | int:
     help="Tell the running agent that a name's server has left this host for good.",
 )
 @click.option("--ready-fd", type=click.IntRange(min=3), hidden=True)
-@store_option("'store' in the user's cache directory")
+@store_option("~/.local/share/p2p-cluster-store, or where XDG_DATA_HOME says")
 @click.option(
     "--limit",
     type=SIZE,

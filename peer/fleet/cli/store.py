@@ -16,13 +16,13 @@ import click
 from peer.cli.display import progress
 from peer.fleet.agent_socket.connection import AgentFailed, LocalAgent
 from peer.fleet.agent_socket.location import find_socket
-from peer.fleet.cli.options import default_store, store_option
+from peer.fleet.cli.options import store_option
 from peer.fleet.cli.store_reasons import explained_reasons, reasons_in
 from peer.fleet.store.catalog import Snapshot
 from peer.fleet.store.inventory import StoredContent
 from peer.fleet.store.layout import StoreLayout
 from peer.fleet.store.local.bindings import Bindings
-from peer.fleet.store.local.location import find_store
+from peer.fleet.store.local.location import default_store, find_store
 from peer.fleet.store.local.versions import VersionPaths
 from peer.fleet.store.room import Stays
 from peer.fleet.store.store import ContentStore
@@ -110,7 +110,7 @@ class _Versions:
 
 
 store_of_host_option = store_option(
-    "the store of the agent that ran last, else 'store' in the user's cache directory"
+    "the store of the agent that ran last, else the default of 'agent'"
 )
 contents_argument = click.argument("contents", metavar="NAME|ID...", nargs=-1, required=True)
 

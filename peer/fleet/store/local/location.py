@@ -16,11 +16,12 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from peer.fleet.agent_socket.location import sockets_of
+from tracker_raft.errors import LocalError
 from tracker_raft.settings import NO_AGENT
 from tracker_raft.support.system.late_imports import LATE_IMPORT
 from tracker_raft.support.system.native import processes
 from tracker_raft.support.system.own_files import is_own_directory
-from tracker_raft.support.system.user_dirs import user_cache, user_state
+from tracker_raft.support.system.user_dirs import APP, NO_HOME, user_cache, user_data, user_state
 
 _log = logging.getLogger(__name__)
 
@@ -34,8 +35,26 @@ def find_store(agent: str | None) -> Path | None:
         with suppress(OSError):
             if link.lstat().st_uid == os.geteuid() and _is_own_store(store := link.readlink()):
                 return store
-    cache = None if agent else user_cache()
-    return cache / "store" if cache is not None and _is_own_store(cache / "store") else None
+    return None if agent else next(filter(_is_own_store, default_places()), None)
+
+
+def default_places() -> list[Path]:
+    """Return where a store without a given directory may be. A new one takes the first place.
+
+    A store may hold the only copy of a push, so it is neither in the cache nor in the directory of
+    ``up``, both of which people delete. One that 0.10.0 has made in the cache stays there, because
+    programs use its paths.
+    """
+    data, cache = user_data(), user_cache()
+    return [*filter(None, (data and data.with_name(f"{APP}-store"), cache and cache / "store"))]
+
+
+def default_store() -> Path:
+    """Return the directory of the store if none is given. Raises :class:`LocalError` if the user
+    has no home directory."""
+    if not (places := default_places()):
+        raise LocalError(f"{NO_HOME}: name a directory with --store; nothing was done")
+    return next(filter(_is_own_store, places), places[0])
 
 
 @contextmanager

@@ -111,12 +111,13 @@ def test_a_hard_link_counts_once(home):
     assert 1000 <= store["bytes"] < 2000
 
 
-def test_it_removes_what_a_failed_rm_has_left(home):
-    stocked(store := home / ".cache/p2p-cluster/store")
+@pytest.mark.parametrize("place", [".cache/p2p-cluster/store", ".local/share/p2p-cluster-store"])
+def test_it_removes_what_a_failed_rm_has_left(home, place):
+    stocked(store := home / place)
     for one in store.iterdir():
         assert one.name == "paths" or removal.remove(one)
     assert run("uninstall", "--yes").exit_code == 0
-    assert not store.parent.exists()
+    assert not [*home.rglob("p2p-cluster*")]
 
 
 def test_a_failure_is_named_and_the_next_attempt_finds_the_store(home, monkeypatch):
