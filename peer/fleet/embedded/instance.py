@@ -54,6 +54,7 @@ from tracker_raft.fleet.protocol.stores import host_of
 from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.system.at_exit import close_at_exit
 from tracker_raft.support.system.cancel import interrupting
+from tracker_raft.support.system.this_machine import boot_id, host_name
 from tracker_raft.versions import SOFTWARE_SINCE, Features
 
 RESERVE_SHARE: Final = 0.05
@@ -92,6 +93,12 @@ class _Repairs(PeerTransfers):
     def verify(self, record: FileRecord, reference: str, *, earlier: bool = False) -> None:
         """Accept the version. Its bytes are verified by its content id, and its signature by each
         read of its name."""
+
+
+def _this_machine() -> str:
+    """Return the zone of an instance that has none, so that copies spread over machines. The
+    containers of one machine differ in their host names, but have the same boot id."""
+    return boot.decode().strip() if (boot := boot_id()) else host_name()
 
 
 class Instance:
@@ -136,7 +143,7 @@ class Instance:
                 repairs,
                 PlacedPaths(store, parts.host.cluster),
                 peer_id=member.peer,
-                labels=with_zone({}, parts.zone),
+                labels=with_zone({}, parts.zone or _this_machine()),
                 on_event=_log.info,
                 host=host_of(name, member.id),
                 run=member.run,

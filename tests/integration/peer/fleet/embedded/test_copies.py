@@ -12,7 +12,7 @@ from fleet.store_world import live_ids
 from waiting import LIMIT_S, wait_until
 
 from peer import NotPushed, Peer, Store, TooFewCopies
-from peer.fleet.embedded import exchange, membership, parcels
+from peer.fleet.embedded import exchange, instance, membership, parcels
 from peer.fleet.embedded.connections import Target
 from peer.fleet.embedded.sweeper import Sweeper
 from peer.tasks import Cancel
@@ -38,6 +38,14 @@ def settle(world, records):
 
     next(iter(world.running.values())).wait_for_copies(deadline_s=LIMIT_S)
     wait_until(is_exact, "only the copies take space")
+
+
+def test_copies_go_to_different_machines_without_any_zone(world, monkeypatch):
+    for machine in "abc", "d":
+        monkeypatch.setattr(instance, "boot_id", machine.encode)
+        world.open(machine)
+    for record in fill(world.running["a"], 12) + fill(world.running["d"], 3):
+        assert "d" in world.holders(record)
 
 
 def test_an_instance_that_returns_empty_counts_for_nothing_and_gets_copies(world):
