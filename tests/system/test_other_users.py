@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
 
+import psutil
 import pytest
 from instances import Instances, waits_because
 from ports import free_port
@@ -21,6 +22,8 @@ import peer
 from tracker_raft import TrackerClient
 from tracker_raft.cluster.local import Cluster
 from tracker_raft.support.net.local_users import LocalUsers
+from tracker_raft.support.system.native import waiting
+from tracker_raft.support.system.native.posix.callers_by_process import CallersByProcess
 
 AS_ANOTHER = """\
 import json, os, sys
@@ -62,6 +65,11 @@ def place(monkeypatch: pytest.MonkeyPatch) -> Iterator[Path]:
         Path(made).chmod(0o755)
         monkeypatch.setenv("P2P_STATE_DIR", str(Path(made, "state")))
         yield Path(made)
+
+
+@pytest.fixture(params=[waiting.Callers, CallersByProcess], ids=["here", "as on macOS"])
+def callers(request, monkeypatch):
+    monkeypatch.setattr(waiting, "Callers", request.param)
 
 
 @pytest.mark.full
@@ -143,6 +151,7 @@ def what_users_get(place: Path, trackers: str, raft: str) -> list[dict]:
 @pytest.mark.full
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can act as another user")
 @pytest.mark.parametrize("insecure", [False, True])
+@pytest.mark.usefixtures("callers")
 def test_a_cluster_without_identity_serves_other_users_only_if_it_is_insecure(
     place: Path, insecure: bool
 ) -> None:
@@ -178,6 +187,7 @@ def test_members_that_know_each_other_stay_connected_under_other_users(place, mo
 
 
 @pytest.mark.parametrize("linger", [False, True], ids=["closed", "reset"])
+@pytest.mark.usefixtures("callers")
 def test_a_caller_who_hangs_up_before_the_kernel_is_asked_is_not_served(linger: bool) -> None:
     with socket.create_server(("127.0.0.1", 0)) as listener, LocalUsers() as users:
         caller = socket.create_connection(listener.getsockname())
@@ -186,3 +196,24 @@ def test_a_caller_who_hangs_up_before_the_kernel_is_asked_is_not_served(linger: 
             caller.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", linger, 0))
             caller.close()
             wait_until(lambda: users.other_user(accepted), "it counts as another user")
+
+
+@pytest.mark.parametrize("listens_on", ["127.0.0.1", "::ffff:127.0.0.1"])
+def test_on_macos_a_caller_whose_sockets_are_hidden_is_not_served(monkeypatch, listens_on):
+    def hidden(process, _kind):
+        raise psutil.AccessDenied(process.pid)
+
+    monkeypatch.setattr(waiting, "Callers", CallersByProcess)
+    family = socket.AF_INET6 if ":" in listens_on else socket.AF_INET
+    if family == socket.AF_INET6 and not socket.has_dualstack_ipv6():
+        pytest.skip("needs IPv6")
+    place, is_dual = (listens_on, 0), family == socket.AF_INET6
+    with (
+        socket.create_server(place, family=family, dualstack_ipv6=is_dual) as listener,
+        socket.create_connection(("127.0.0.1", listener.getsockname()[1])),
+        listener.accept()[0] as accepted,
+        LocalUsers() as users,
+    ):
+        assert users.other_user(accepted) == ""
+        monkeypatch.setattr(psutil.Process, "net_connections", hidden)
+        assert users.other_user(accepted) == "another user"

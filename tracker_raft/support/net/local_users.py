@@ -60,7 +60,7 @@ class LocalUsers:
 
     def other_user(self, connection: socket.socket) -> str:
         """Name the caller of an accepted connection, if that is neither this user nor root. Return
-        empty text if it is, or if a POSIX kernel names none. Windows names none for other users.
+        empty text if it is, or if Linux names none. Other systems name none for other users.
 
         Anybody could send a request and hang up before the kernel is asked, so that counts too.
         """

@@ -13,6 +13,6 @@ have the same names in ``__all__``, and the POSIX side says what each promises.
 * :mod:`.shell`: commands for the user's shell, and the words that it passes
 * :mod:`.local_sockets`: sockets that only this user's processes reach
 
-The sides share :mod:`.file_terms` and :mod:`.path_limits`. :mod:`.access_lists` judges the ACLs of
-Windows.
+The sides share :mod:`.file_terms`, :mod:`.path_limits` and :mod:`.socket_ends`.
+:mod:`.access_lists` judges the ACLs of Windows.
 """

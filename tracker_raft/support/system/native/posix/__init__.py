@@ -6,6 +6,6 @@ Each interface of :mod:`tracker_raft.support.system.native` has a module of its 
 
 * of ``processes``: :mod:`.children`, :mod:`.forking`, :mod:`.init`, :mod:`.orders`,
   :mod:`.pointers`, :mod:`.signals`, :mod:`.standard_streams` and :mod:`.start_times`
-* of ``waiting``: :mod:`.callers`
+* of ``waiting``: :mod:`.callers` and :mod:`.callers_by_process`
 * of ``files`` and ``stamps``: :mod:`.libc`
 """

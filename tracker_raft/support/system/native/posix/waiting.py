@@ -20,11 +20,17 @@ from typing import TYPE_CHECKING, Final
 
 from tracker_raft.support.system.native.posix.callers import (
     HUNG_UP,
-    Callers,
     User,
     listening_process,
     listening_user,
 )
+
+if sys.platform == "linux":
+    from tracker_raft.support.system.native.posix.callers import Callers
+else:
+    from tracker_raft.support.system.native.posix.callers_by_process import (
+        CallersByProcess as Callers,
+    )
 
 if TYPE_CHECKING:
     import ssl

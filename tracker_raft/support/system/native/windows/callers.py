@@ -12,20 +12,20 @@ import sys
 assert sys.platform == "win32"
 
 import ctypes
-import ipaddress
 import os
 import select
 import socket
 import struct
 import threading
 from contextlib import suppress
-from typing import Any, Final
+from typing import Final
 
 import psutil
 
+from tracker_raft.support.system.native.socket_ends import End, end_of
+
 type User = int | str
-type _End = tuple[bytes, int]
-type _Table = dict[tuple[_End, _End | None], int | None]
+type _Table = dict[tuple[End, End | None], int | None]
 """The process of each socket, by its own end and the other one. A listener has no other end, and a
 connection that is being closed has no process."""
 
@@ -113,7 +113,7 @@ class Callers:
 
     def ask(self, connection: socket.socket) -> User | None:
         try:
-            there, here = _end(connection.getpeername()), _end(connection.getsockname())
+            there, here = end_of(connection.getpeername()), end_of(connection.getsockname())
             tables = _TABLES[len(there[0])]
             if (process := tables.fresh()[there, here]) == 0:
                 select.select([connection], [], [], _SENDS_S)
@@ -130,18 +130,13 @@ class Callers:
 
 def listening_process(connection: socket.socket) -> int:
     """``connection`` is one by TCP, to a socket that listens at exactly that address."""
-    there = _end(connection.getpeername())
+    there = end_of(connection.getpeername())
     return _TABLES[len(there[0])].fresh().get((there, None)) or 0
 
 
 def listening_user(connection: socket.socket) -> User | None:
     """As for :func:`listening_process`. None means that Windows does not tell."""
     return _user_of(listening_process(connection))
-
-
-def _end(place: Any) -> _End:
-    host = ipaddress.ip_address(place[0])
-    return (getattr(host, "ipv4_mapped", None) or host).packed, place[1]
 
 
 def _user_of(process: int) -> str | None:

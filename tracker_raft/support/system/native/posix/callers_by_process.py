@@ -1,0 +1,46 @@
+"""Finds the user of a local connection where the kernel does not name one, as on macOS.
+
+A user may list the sockets of their own processes, and root those of all. So the caller is the
+owner of the process that has the other end, and a caller who cannot be found is not served.
+"""
+
+from __future__ import annotations
+
+import sys
+
+assert sys.platform != "win32"
+
+import os
+import socket
+from contextlib import suppress
+
+from tracker_raft.support.system.native.posix.callers import Callers, User
+from tracker_raft.support.system.native.socket_ends import end_of
+
+
+class CallersByProcess(Callers):
+    """Searches the processes, which takes some milliseconds."""
+
+    is_slow = True
+
+    def open(self) -> None:
+        """It needs no connection to the kernel."""
+
+    def trusts(self, user: User | None) -> bool:
+        return user is not None and super().trusts(user)
+
+    def ask(self, connection: socket.socket) -> User | None:
+        import psutil  # slow to import
+
+        try:
+            wanted = end_of(connection.getpeername()), end_of(connection.getsockname())
+        except OSError:
+            return None
+        # Most callers are this process, or have started a moment ago.
+        for number in dict.fromkeys([os.getpid(), *reversed(psutil.pids())]):
+            with suppress(psutil.Error, OSError):
+                process = psutil.Process(number)
+                for one in process.net_connections("tcp"):
+                    if one.raddr and (end_of(one.laddr), end_of(one.raddr)) == wanted:
+                        return int(process.uids().effective)
+        return None
