@@ -62,10 +62,10 @@ def leaving_out(refused: set[str]) -> str:
     patterns = [*map(pattern_to_type, sorted(topmost(refused)))]
     options = " ".join(f"--exclude {shell.quote(one)}" for one in patterns[:EXCLUDED_MAX])
     if len(patterns) <= EXCLUDED_MAX:
-        return f"To get the rest, use 'get' with: {options}"
+        return f"To get the rest, use 'get' or 'receive' with: {options}"
     return (
-        f"To get the rest, use 'get' with patterns that leave out all {len(patterns)} such paths. "
-        f"These leave out the first: {options}"
+        f"To get the rest, use 'get' or 'receive' with patterns that leave out all "
+        f"{len(patterns)} such paths. These leave out the first: {options}"
     )
 
 

@@ -13,6 +13,7 @@ from cables import bridge, plug_in
 from needs import needs_namespaces
 from waiting import LIMIT_S, wait_until
 
+from bench.year.calendar import library as libfaketime
 from tracker_raft.testing.namespaces import Namespace
 
 pytestmark = [pytest.mark.full, needs_namespaces]
@@ -22,6 +23,7 @@ LARGE = random.Random(0).randbytes(8 << 20)
 class Host:
     def __init__(self, top, space, ends):
         self.top, self.space, self._ends = top, space, ends
+        self.variables = {"HOME": str(top / "home")}
         for name in ("home", "desk"):
             (top / name).mkdir(parents=True)
 
@@ -30,7 +32,7 @@ class Host:
         process = subprocess.Popen(
             [*self.space.enter, sys.executable, "-m", "peer", *words],
             cwd=self.top / "desk",
-            env=kept | {"HOME": str(self.top / "home")},
+            env=kept | self.variables,
             stdout=subprocess.PIPE,
             stderr=subprocess.PIPE,
             text=True,
@@ -84,6 +86,19 @@ def test_the_printed_line_works_and_resumes_after_a_kill(hosts):
     status, out, err = ended(sender)
     assert (status, out) == (0, "")
     assert "ports 7600 and 7601 of 10.9.0.1" in err
+
+
+@pytest.mark.skipif(not libfaketime(), reason="needs libfaketime")
+def test_a_wrong_clock_is_named_and_costs_no_place(hosts):
+    ann, bob = hosts
+    sender = ann.start("send", "photos")
+    _, *line = sender.stdout.readline().split()
+    bob.variables |= {"LD_PRELOAD": str(libfaketime()), "FAKETIME": "-2h"}
+    bob.variables |= {"FAKETIME_DONT_FAKE_MONOTONIC": "1", "FAKETIME_FORCE_MONOTONIC_FIX": "0"}
+    status, _, err = bob.run(*line)
+    assert (status, "the sender's clock is" in err, "ahead" in err) == (1, True, True)
+    del bob.variables["LD_PRELOAD"]
+    assert (bob.run(*line)[0], ended(sender)[0]) == (0, 0)
 
 
 def test_without_a_route_both_ends_fail_and_say_why(hosts):

@@ -66,7 +66,7 @@ def test_a_version_is_refused_and_the_advice_gets_the_rest(lab):
     with pytest.raises(LocalError, match="has a backslash, which Windows forbids") as error:
         lab.bob.fetch("lab", lab.copy)
     assert [*lab.box.iterdir()] == []
-    advised = shell.split(str(error.value).partition("use 'get' with: ")[2])[1::2]
+    advised = shell.split(str(error.value).partition("'receive' with: ")[2])[1::2]
     lab.bob.fetch("lab", lab.copy, exclude=advised)
     assert lab.files() == GOOD
     with lab.bob.open("lab", "twin") as file:

@@ -30,7 +30,10 @@ STALL_S: Final = 1.0
 FREED_S: Final = 2.0
 """A refused token is tried for this long, because the sender may be freeing a place."""
 PAUSE_S: Final = 0.1
-_ENDED: Final = "'send' has ended"
+
+
+class _HasEnded(NoSource):
+    """The sender's port refuses connections."""
 
 
 def folders_of(dest: str | os.PathLike[str] | None) -> list[Path]:
@@ -87,10 +90,7 @@ class EndWatch:
             try:
                 socket.create_connection((self._place.host, self._place.port), ASK_S).close()
             except ConnectionRefusedError:
-                raise NoSource(
-                    f"{_ENDED}: the sender has stopped it, or has changed a file. Ask for a new "
-                    f"token. If the files are the same, that continues where this one has stopped"
-                ) from None
+                raise _HasEnded("the sender has ended") from None
             except OSError:  # the route may come back
                 pass
             self._since_s = time.monotonic()
@@ -112,9 +112,12 @@ def naming_the_route(line: JoinToken) -> Iterator[None]:
             f"the 'send' of this token has ended, and another one runs at {place}; nothing was "
             f"fetched. Ask the sender for the new token"
         ) from None
+    except _HasEnded:
+        raise NoSource(
+            "'send' has ended: the sender has stopped it, or has changed a file. Ask for a new "
+            "token. If the files are the same, that continues where this one has stopped"
+        ) from None
     except NoSource as error:
-        if error.message.startswith(_ENDED):
-            raise
         raise NoSource(
             f"nothing more comes from the sender. {route}. A repeat continues the transfer"
         ) from error

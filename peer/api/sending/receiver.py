@@ -25,7 +25,7 @@ from peer.content.manifest import Manifest
 from peer.fetching.cancelling import cancellable, reading_until
 from peer.fetching.destinations import names_path
 from peer.fetching.left_partials import clear_left_partials
-from peer.files.destination import INTO, Occupied, explained, part_path
+from peer.files.destination import Occupied, explained, part_path, works_in
 from peer.files.open_files import sync_name, sync_path
 from peer.files.partials.leftovers import existing_partial
 from peer.files.partials.partial import remove_left
@@ -158,10 +158,9 @@ class _Attempt:
             label, fetched = self._fetch(replace(wanted, on_start=self._downloads.append))
         except (LocalError, BadRequest) as error:
             if not self._gives_place_back() and self._kept.path is not None:
-                _advise(
-                    error,
-                    f"{error}. To receive in another folder, first move {self._kept.path} there",
-                )
+                cure = f"To receive in another folder, first move {self._kept.path} there"
+                error.message = f"{error}. {cure}"
+                error.args = (error.message,)
             raise
         if left_out := label.left_out_in_words():
             _log.warning("the sender has left out %s", left_out)
@@ -199,7 +198,9 @@ class _Attempt:
             try:
                 fetched = fetcher.fetch(wanted)
             except LocalError as error:
-                raise _reworded(error, chosen.destination) from error.__cause__
+                if isinstance(error, Occupied) or works_in(chosen.destination):
+                    raise _in_the_way(chosen.destination) from error.__cause__
+                raise
         if fetched.already_there:
             _sync(fetched.path)
         return label, fetched
@@ -245,19 +246,12 @@ def _check_not_source(place: Path, label: Label) -> None:
             )
 
 
-def _reworded(error: LocalError, place: Path) -> LocalError:
-    """Return ``error`` with advice for ``receive``, which never updates."""
-    if isinstance(error, Occupied) or INTO in error.message:
-        return Occupied(
-            f"{place} exists, and stays as it is; nothing was fetched. Name a new path with "
-            f"-o PATH (dest), or a folder to put it into with -o FOLDER/"
-        )
-    _advise(error, error.message.replace("use 'get' with", "repeat 'receive' with"))
-    return error
-
-
-def _advise(error: P2PError, message: str) -> None:
-    error.message, error.args = message, (message,)
+def _in_the_way(place: Path) -> Occupied:
+    """A fetch advises an update, which ``receive`` never makes."""
+    return Occupied(
+        f"{place} exists, and stays as it is; nothing was fetched. Name a new path with "
+        f"-o PATH (dest), or a folder to put it into with -o FOLDER/"
+    )
 
 
 def _sync(top: Path) -> None:

@@ -6,7 +6,8 @@ import socket
 import tempfile
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, nullcontext
+from contextlib import ExitStack, chdir, nullcontext
+from pathlib import Path
 
 import pytest
 from ports import free_pair
@@ -182,6 +183,21 @@ def test_another_destination_takes_the_place_of_an_interrupted_one(photos):
         peer.receive(sending.token, "second")
         assert sending.wait(LIMIT_S)
     assert os.listdir() == ["second"]  # noqa: PTH208
+
+
+def test_the_advice_to_move_the_key_lets_a_receiver_use_another_folder(photos, tmp_path):
+    with send(photos) as sending:
+        interrupted(sending.token)
+        Path("photos").write_text("in the way")
+        with pytest.raises(LocalError, match=r"first move (.+) there$") as error:
+            peer.receive(sending.token)
+        key = Path(str(error.value).rpartition("first move ")[2].removesuffix(" there"))
+        (other := tmp_path / "other").mkdir()
+        key.move_into(other)
+        with chdir(other):
+            peer.receive(sending.token)
+        assert sending.wait(LIMIT_S)
+    assert files_in(other) == {f"photos/{path}": data for path, data in FILES.items()}
 
 
 def test_the_source_itself_is_no_delivery(photos):

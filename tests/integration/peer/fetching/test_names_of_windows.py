@@ -63,7 +63,7 @@ def lab(tmp_path, monkeypatch):
 
 
 def advised(error):
-    return shlex.split(str(error.value).partition("use 'get' with: ")[2])[1::2]
+    return shlex.split(str(error.value).partition("'receive' with: ")[2])[1::2]
 
 
 @pytest.mark.parametrize("is_first", [False, True], ids=["update", "first copy"])
