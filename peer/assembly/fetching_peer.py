@@ -288,7 +288,8 @@ class FetchingPeer:
             request = dataclasses.replace(request, cancel=token, progress=report)
             with self._naming_folder(request, "fetch"):
                 fetched = self._fetcher.fetch(request)
-            self._fetcher.sources.local.warn_of_bad_release(request, fetched)
+            if fetched.binding_age_s is None:  # otherwise the trackers are silent
+                self._fetcher.sources.local.warn_of_bad_release(request, fetched.record)
             clear_left_partials(self._fetcher.sources.trackers, request, fetched)
         return fetched
 

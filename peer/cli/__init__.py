@@ -6,7 +6,8 @@
 * :mod:`share`. :mod:`transfer`: ``get`` and ``downloads``. :mod:`piping`: ``get -o -``.
   :mod:`follow`, with :mod:`live_changes`. :mod:`uninstalling`. :mod:`demo`.
 * :mod:`chaos`: runs a campaign of :mod:`tracker_raft.testing`, with the fleet's releases.
-* :mod:`options`, :mod:`checks`: common options and checks of arguments.
+* :mod:`options`, :mod:`checks`: common options and checks of arguments. :mod:`confirming`: the
+  question before a removal.
 * :mod:`display`, :mod:`bar`: progress. :mod:`status_files`: running downloads.
   :mod:`served`: waits while files are served.
 """

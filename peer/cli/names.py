@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import asdict, replace
@@ -12,6 +11,7 @@ from typing import Any
 import click
 
 from peer.cli.checks import check_name_or_id, checked
+from peer.cli.confirming import can_ask, confirm
 from peer.cli.search import matching, nothing_found, pattern_option
 from peer.fleet.cli.names import ReleaseColumn, placement_warnings, placements_of, uses
 from peer.origins.cli_names import bound_names, origin_json, origin_row, unbound
@@ -26,7 +26,7 @@ from tracker_raft.cli.selection import cluster_meant, trackers_option
 from tracker_raft.cli.value_types import VersionNumber, time_option
 from tracker_raft.client.tracker_client import TrackerClient
 from tracker_raft.client.unserved import CONTENTS_MAX, without_seeder
-from tracker_raft.errors import BadRequest, LocalError, NotFound
+from tracker_raft.errors import BadRequest, NotFound
 from tracker_raft.fleet.client.results import Placement, Rollout
 from tracker_raft.fleet.client.shortfalls import Shortfall, shortfalls
 from tracker_raft.origins.client import OriginState
@@ -390,7 +390,7 @@ def _peer_row(peer: PeerRecord) -> tuple[str, ...]:
 def rm(name: str, expected: int | None, yes: bool, trackers: str | None, as_json: bool) -> None:
     with TrackerClient(settings=cluster_meant(trackers)) as client:
         placed = placements_of(client, name.partition("@")[0])
-        if not yes and _is_at_terminal():
+        if not yes and can_ask():
             _confirm(name, uses(split_version(name)[1], [found for _, found in placed]))
         try:
             removed = client.remove(name, expected=expected)
@@ -411,18 +411,9 @@ def rm(name: str, expected: int | None, yes: bool, trackers: str | None, as_json
         echo(f"removed {record.versioned}  {record.content.hex()}{also}")
 
 
-def _is_at_terminal() -> bool:
-    return all(stream is not None and stream.isatty() for stream in (sys.stdin, sys.stderr))
-
-
 def _confirm(name: str, reasons: Sequence[str]) -> None:
-    if not reasons:
-        return
-    for reason in reasons:
-        echo(reason, err=True)
-    echo(f"Remove {name} anyway? [y/N]", err=True)
-    if sys.stdin.readline().strip().lower() not in ("y", "yes"):
-        raise LocalError("you did not answer 'y'; nothing was removed. --yes skips the question")
+    if reasons:
+        confirm(f"Remove {name} anyway?", *reasons)
 
 
 def removal_warnings(

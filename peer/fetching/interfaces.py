@@ -126,7 +126,7 @@ class HostSource(Protocol):
         """Return whether hosts have stopped switching ``reference`` to this version, which takes it
         back. Errors of the trackers pass through."""
 
-    def warn_of_bad_release(self, request: FetchRequest, fetched: Fetched) -> None:
+    def warn_of_bad_release(self, request: FetchRequest, record: FileRecord | None) -> None:
         """Log a warning if hosts have stopped switching to the fetched version, or gone back."""
 
 

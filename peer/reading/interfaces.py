@@ -10,10 +10,10 @@ from collections.abc import Callable, Iterable
 from typing import Protocol
 
 from peer.files.source.scan import Scanned, SourceFile
-from peer.progress import Fetched
 from peer.reading.checked_file import PublishedFile
 from peer.reading.file_object import SeekableFile, VersionFile
 from peer.transfer.download.request import ResolvedRequest
+from tracker_raft.protocol.records import FileRecord
 
 Direct = Callable[[float], SeekableFile]
 """Opens a file from peers when the agent fails, given the time that was spent waiting for it."""
@@ -55,5 +55,5 @@ class HostFiles(Protocol):
     ) -> VersionFile | None:
         """Open a file through the agent, or else in the store."""
 
-    def warn_of_bad_release(self, request: ResolvedRequest, fetched: Fetched) -> None:
+    def warn_of_bad_release(self, request: ResolvedRequest, record: FileRecord | None) -> None:
         """Log a warning if the hosts have given up the version that was read."""

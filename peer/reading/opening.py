@@ -17,7 +17,6 @@ from typing import BinaryIO, Final
 from peer.content.file_filter import NothingSelected
 from peer.fetching.fetcher import Fetcher
 from peer.files.missing import NoSuchFile
-from peer.progress import Fetched
 from peer.reading.file_object import FileObject, SeekableFile, VersionFile, buffered
 from peer.reading.index import Index, listing_of
 from peer.reading.interfaces import HostFiles
@@ -26,7 +25,6 @@ from peer.tasks import Scope
 from peer.transfer.download.options import DownloadOptions
 from peer.transfer.download.request import FetchRequest, ResolvedRequest
 from tracker_raft.errors import BadArgument, NotFound
-from tracker_raft.protocol.fields import ContentId
 from tracker_raft.support.bounded import put_newest
 from tracker_raft.support.system.at_exit import close_at_exit
 
@@ -65,9 +63,7 @@ class Opener:
             if key in self._checked_s and now_s - self._checked_s[key] < RELEASE_CHECK_S:
                 return
             put_newest(self._checked_s, key, now_s, RELEASE_CHECKS_MAX)
-        content = ContentId(request.content)
-        opened = Fetched(request.destination, content, 0, 0.0, 0, record=request.record)
-        self._local.warn_of_bad_release(request, opened)
+        self._local.warn_of_bad_release(request, request.record)
 
     def _file_or_list(self, request: ResolvedRequest, path: str, on_demand: bool) -> VersionFile:
         try:

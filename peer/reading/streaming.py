@@ -21,7 +21,7 @@ from peer.content.file_filter import select_files, spelled_by
 from peer.content.manifest import Kind, Manifest
 from peer.fetching.destinations import kind_of
 from peer.fetching.fetcher import Fetcher
-from peer.progress import Fetched, Progress
+from peer.progress import Progress
 from peer.reading.file_object import SeekableFile, VersionFile, buffered
 from peer.reading.interfaces import HostFiles
 from peer.reading.window import INCOMPLETE, WindowFile, open_window
@@ -29,7 +29,6 @@ from peer.tasks.foreign import cancelled_after
 from peer.transfer.download.errors import Cancelled, NoSource
 from peer.transfer.download.request import FetchRequest, ResolvedRequest
 from tracker_raft.errors import BadRequest, Damaged, P2PError, Unavailable
-from tracker_raft.protocol.fields import ContentId
 from tracker_raft.support.output.units import first_few
 from tracker_raft.support.system.cancel import interrupted_by
 from tracker_raft.support.system.native import shell
@@ -71,8 +70,7 @@ def stream(fetcher: Fetcher, local: HostFiles, request: FetchRequest, write: Wri
                         f"deadline exceeded; {INCOMPLETE}. Raise --deadline (deadline_s)"
                     ) from error
                 raise
-        done = Fetched(version.destination, ContentId(version.content), 0, 0.0, 0)
-        local.warn_of_bad_release(version, replace(done, record=version.record))
+        local.warn_of_bad_release(version, version.record)
 
     while True:
         try:

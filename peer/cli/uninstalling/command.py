@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import asdict
@@ -11,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
+from peer.cli.confirming import can_ask, confirm
 from tracker_raft.cli.common import APP, emit_json, given_path, json_option
 from tracker_raft.cli.selection import (
     cluster_meant,
@@ -161,12 +161,10 @@ def _require_no_service(found: Survey) -> None:
 
 
 def _confirm(as_json: bool) -> None:
-    if as_json or not sys.stdin.isatty():
+    if as_json or not can_ask():
         why = "--json does not ask" if as_json else "there is no terminal to ask on"
         raise LocalError(f"nothing was removed, because {why}; add --yes, or --dry-run to list")
-    echo("Stop and remove all of this? [y/N]", err=True)
-    if sys.stdin.readline().strip().lower() not in ("y", "yes"):
-        raise LocalError("you did not answer 'y'; nothing was removed")
+    confirm("Stop and remove all of this?")
 
 
 def _remove(found: Survey, look_again: Callable[[], Survey]) -> dict[Path, str]:

@@ -3,7 +3,6 @@ and without a running agent."""
 
 from __future__ import annotations
 
-import sys
 import time
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import ExitStack
@@ -13,6 +12,7 @@ from typing import Any
 
 import click
 
+from peer.cli.confirming import can_ask, confirm
 from peer.cli.display import progress
 from peer.fleet.agent_socket.connection import AgentFailed, LocalAgent
 from peer.fleet.agent_socket.location import find_socket
@@ -246,13 +246,9 @@ def _confirm(warnings: Sequence[str], as_json: bool) -> None:
     """Raise :class:`LocalError` unless the user accepts the ``warnings``, or there are none."""
     if not warnings:
         return
-    if as_json or not all(one is not None and one.isatty() for one in (sys.stdin, sys.stderr)):
+    if as_json or not can_ask():
         raise LocalError(f"{'; '.join(warnings)}. Nothing was removed; to remove anyway, add --yes")
-    for warning in warnings:
-        echo(f"warning: {warning}", err=True)
-    echo("Remove anyway? [y/N]", err=True)
-    if sys.stdin.readline().strip().lower() not in ("y", "yes"):
-        raise LocalError("you did not answer 'y'; nothing was removed")
+    confirm("Remove anyway?", *(f"warning: {one}" for one in warnings))
 
 
 def _gc_limit(value: str) -> int:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import logging
 from typing import Final
 
-from peer.progress import Fetched
 from peer.trackers import Trackers
 from peer.transfer.download.request import FetchRequest
 from tracker_raft.client.transport.deadline import Deadline
@@ -23,13 +22,14 @@ there, so a slow tracker costs only the warning and little time."""
 _log = logging.getLogger(__name__)
 
 
-def warn_of_bad_release(trackers: Trackers, request: FetchRequest, fetched: Fetched) -> None:
-    """Log a warning if the release of the fetched version has halted or was undone. This asks one
-    tracker, which needs no majority. A fetch that did without trackers asks none."""
-    record = fetched.record
+def warn_of_bad_release(
+    trackers: Trackers, request: FetchRequest, record: FileRecord | None
+) -> None:
+    """Log a warning if the release of ``record`` has halted or was undone. This asks one
+    tracker, which needs no majority. An offline fetch asks none."""
     if record is None or request.name.partition("@")[0] != record.name:
         return  # a content id
-    if request.offline or fetched.binding_age_s is not None or request.stopped():
+    if request.offline or request.stopped():
         return
     try:
         histories = read_releases(trackers, {"name": record.name}, Level.LOCAL, ASK_S)

@@ -168,8 +168,8 @@ class AgentAndStore:
     def has_halted(self, reference: str, record: FileRecord, deadline: Deadline) -> bool:
         return has_halted(self._trackers, reference, record, deadline)
 
-    def warn_of_bad_release(self, request: FetchRequest, fetched: Fetched) -> None:
-        warn_of_bad_release(self._trackers, request, fetched)
+    def warn_of_bad_release(self, request: FetchRequest, record: FileRecord | None) -> None:
+        warn_of_bad_release(self._trackers, request, record)
 
 
 def _open_stored(store: ContentStore, content: bytes, path: str) -> VersionFile:

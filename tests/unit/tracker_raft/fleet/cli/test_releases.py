@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 import json
-from pathlib import Path
 
 import pytest
 from fleet.played_fleet import run, start
 from machine_driver import publish
 
 from peer.fleet.fetching.bad_releases import warn_of_bad_release
-from peer.progress import Fetched
 from peer.transfer.download.options import DownloadOptions
 from peer.transfer.download.request import FetchRequest
 from tracker_raft import Conflict, errors
@@ -33,9 +31,8 @@ def halted(start, name="m@stable", version=7):
 
 def warnings_of(fleet, caplog, asked, record=None, **request):
     record = record or fleet.lookup(asked)
-    fetched = Fetched(Path("m"), record.content, 1, 0.0, 0, (), 0, record=record)
     caplog.clear()
-    warn_of_bad_release(fleet, FetchRequest(asked, DownloadOptions(), **request), fetched)
+    warn_of_bad_release(fleet, FetchRequest(asked, DownloadOptions(), **request), record)
     return caplog.text
 
 

@@ -184,7 +184,7 @@ def test_rm_of_a_running_version_asks_at_a_terminal(
     fleet = start()
     fleet.roll_out("1")
     fleet.release("2")
-    monkeypatch.setattr(names, "_is_at_terminal", lambda: is_terminal)
+    monkeypatch.setattr(names, "can_ask", lambda: is_terminal)
     done = run("rm", *arguments.split(), typed=typed)
     assert ("v1 runs as m@stable on a, b" in done.stderr) == asks
     assert (len(fleet.versions("m")), done.exit_code) == ((1, 0) if removes else (2, 1))
