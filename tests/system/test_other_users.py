@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import json
 import os
 import socket
@@ -196,6 +197,26 @@ def test_a_caller_who_hangs_up_before_the_kernel_is_asked_is_not_served(linger: 
             caller.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", linger, 0))
             caller.close()
             wait_until(lambda: users.other_user(accepted), "it counts as another user")
+
+
+def test_on_macos_a_failed_listing_of_sockets_refuses_no_caller(monkeypatch):
+    listed, errors = psutil.Process.net_connections, [OSError(errno.ENOTSOCK, "reused")] * 2
+
+    def listing(process, kind):
+        if process.pid == os.getpid():
+            raise RuntimeError("proc_pidinfo(PROC_PIDLISTFDS) 2/2 syscall failed")
+        if errors:
+            raise errors.pop()
+        return listed(psutil.Process(), kind)
+
+    monkeypatch.setattr(psutil, "pids", lambda: [os.getppid()])
+    monkeypatch.setattr(psutil.Process, "net_connections", listing)
+    with (
+        socket.create_server(("127.0.0.1", 0)) as listener,
+        socket.create_connection(listener.getsockname()),
+        listener.accept()[0] as accepted,
+    ):
+        assert CallersByProcess().ask(accepted) == psutil.Process(os.getppid()).uids().effective
 
 
 @pytest.mark.parametrize("listens_on", ["127.0.0.1", "::ffff:127.0.0.1"])

@@ -25,7 +25,7 @@ from peer.content.manifest import Manifest
 from peer.fetching.cancelling import cancellable, reading_until
 from peer.fetching.destinations import names_path
 from peer.fetching.left_partials import clear_left_partials
-from peer.files.destination import Occupied, explained, part_path, works_in
+from peer.files.destination import Occupied, explained, is_vacant, part_path, works_in
 from peer.files.open_files import sync_name, sync_path
 from peer.files.partials.leftovers import existing_partial
 from peer.files.partials.partial import remove_left
@@ -198,8 +198,9 @@ class _Attempt:
             try:
                 fetched = fetcher.fetch(wanted)
             except LocalError as error:
-                if isinstance(error, Occupied) or works_in(chosen.destination):
-                    raise _in_the_way(chosen.destination) from error.__cause__
+                place = chosen.destination
+                if isinstance(error, Occupied) or (works_in(place) and not is_vacant(place)):
+                    raise _in_the_way(place) from error.__cause__
                 raise
         if fetched.already_there:
             _sync(fetched.path)

@@ -97,7 +97,7 @@ class _Repairs(PeerTransfers):
 
 def _this_machine() -> str:
     """Return the zone of an instance that has none, so that copies spread over machines. The
-    containers of one machine differ in their host names, but have the same boot id."""
+    containers of Docker and Kubernetes have their own host names, but their machine's boot id."""
     return boot.decode().strip() if (boot := boot_id()) else host_name()
 
 

@@ -74,7 +74,7 @@ class Store:
         reserve: The free space that this instance leaves on its disk, such as ``"10%"`` or
             ``"5G"``. The default is 5%, but at most 1 GiB.
         zone: The location of this instance, such as a rack. Copies spread over the zones. Without
-            one, they spread over machines.
+            one, here or in the settings, they spread over machines.
         bind: The address at which it listens for the other instances, as for :class:`Peer`. The
             default is a free port on the address that reaches the trackers.
         advertise: The address at which the others reach it, if that is another one.

@@ -120,6 +120,14 @@ def test_a_refused_destination_stays_and_does_not_use_the_token_up(photos, tmp_p
         assert sending.wait(LIMIT_S)
 
 
+def test_a_full_disk_is_named_also_in_an_empty_working_directory(photos, monkeypatch):
+    with send(photos) as sending:
+        with monkeypatch.context() as full, pytest.raises(peer.NoSpace):
+            full.setattr("peer.transfer.download.downloader.free_bytes", lambda _: 0)
+            peer.receive(sending.token, ".")
+        assert files_in(peer.receive(sending.token, ".").path) == FILES
+
+
 def test_a_hidden_name_needs_the_word_of_the_receiver(tmp_path):
     (tmp_path / ".zshenv").write_text("echo")
     with send(tmp_path / ".zshenv") as sending:

@@ -20,7 +20,7 @@ ROOT = " (user 0)"
 def for_other_user(what: str, caller: str) -> str:
     """Return the text with which a private tracker or peer refuses ``caller``."""
     return (
-        f"this {what} has no identity, so it serves only its own user and root, and not {caller}. "
+        f"this {what} has no identity, so it serves only its own user, and not {caller}. "
         f"To let every user of its machine do everything, start the trackers with --insecure, or "
         f"with insecure=True in Python. To choose who may connect, give the cluster an identity"
     )

@@ -12,10 +12,13 @@ assert sys.platform != "win32"
 
 import os
 import socket
-from contextlib import suppress
+from typing import Final
 
 from tracker_raft.support.system.native.posix.callers import Callers, User
-from tracker_raft.support.system.native.socket_ends import end_of
+from tracker_raft.support.system.native.socket_ends import End, end_of
+
+ATTEMPTS: Final = 5
+"""macOS fails to list a process's sockets if it reuses the descriptor of one meanwhile."""
 
 
 class CallersByProcess(Callers):
@@ -30,17 +33,27 @@ class CallersByProcess(Callers):
         return user is not None and super().trusts(user)
 
     def ask(self, connection: socket.socket) -> User | None:
-        import psutil  # slow to import
-
         try:
             wanted = end_of(connection.getpeername()), end_of(connection.getsockname())
         except OSError:
             return None
-        # Most callers are this process, or have started a moment ago.
-        for number in dict.fromkeys([os.getpid(), *reversed(psutil.pids())]):
-            with suppress(psutil.Error, OSError):
+        return _user_with(wanted)
+
+
+def _user_with(ends: tuple[End, End]) -> int | None:
+    import psutil  # slow to import
+
+    # Most callers are this process, or have started a moment ago.
+    for number in dict.fromkeys([os.getpid(), *reversed(psutil.pids())]):
+        for _ in range(ATTEMPTS):
+            try:
                 process = psutil.Process(number)
-                for one in process.net_connections("tcp"):
-                    if one.raddr and (end_of(one.laddr), end_of(one.raddr)) == wanted:
-                        return int(process.uids().effective)
-        return None
+                connected = (one for one in process.net_connections("tcp") if one.raddr)
+                if any((end_of(one.laddr), end_of(one.raddr)) == ends for one in connected):
+                    return int(process.uids().effective)
+            except OSError:
+                continue
+            except psutil.Error, RuntimeError:  # it is another user's, or has no descriptors
+                pass
+            break
+    return None
