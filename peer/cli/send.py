@@ -51,7 +51,8 @@ SHOW_S: Final = 0.2
     type=click.IntRange(1, sender.RECEIVERS_MAX),
     default=1,
     metavar="N",
-    help="Let N people receive with the same token. They also fetch from each other. Default: 1.",
+    help="Let N people receive with the same token. They also fetch from each other. A second copy "
+    "in another folder counts too. Default: 1.",
 )
 @click.option(
     "--listen",

@@ -6,7 +6,8 @@ Rules
 * A receiver that gives up frees its place, so that a refused destination does not use the token up.
 * The only place is not freed once a byte has left. Otherwise a thief of the token could fetch the
   files and go unnoticed.
-* A receiver that repeats the command, and finds the files there, does not count twice.
+* A receiver that repeats the command, and finds the files there, does not count twice. A copy in
+  another folder does, because different people can have one name.
 * The sender has succeeded only if every place has confirmed all files.
 """
 
@@ -49,8 +50,9 @@ class Admissions:
                 self.freed.append(key)
                 return [f"{name} had received it before, and does not count again"]
             outcome = Outcome.RECEIVED
+        again = ", in a further copy under that name" if name in self.received else ""
         self._outcomes[key] = outcome
-        count = f" ({len(self._outcomes)} of {self.places})" if self.places > 1 else ""
+        count = f" ({len(self._outcomes)} of {self.places}{again})" if self.places > 1 else ""
         what = {
             Outcome.RECEIVED: "has received everything",
             Outcome.PART: "has received a part, and excluded the rest",

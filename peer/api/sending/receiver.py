@@ -249,9 +249,10 @@ def _check_not_source(place: Path, label: Label) -> None:
 
 def _in_the_way(place: Path) -> Occupied:
     """A fetch advises an update, which ``receive`` never makes."""
+    into = "put it inside with -o ./" if works_in(place) else "a folder for it with -o FOLDER/"
     return Occupied(
         f"{place} exists, and stays as it is; nothing was fetched. Name a new path with "
-        f"-o PATH (dest), or a folder to put it into with -o FOLDER/"
+        f"-o PATH (dest), or {into}"
     )
 
 

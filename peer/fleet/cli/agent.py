@@ -22,7 +22,7 @@ from peer.cli.options import (
 from peer.fleet.agent_socket.location import WORKERS_SOCKET, find_socket
 from peer.fleet.cli.options import store_option
 from peer.fleet.store.local.directory import Readers, with_servers
-from peer.fleet.store.local.location import default_store
+from peer.fleet.store.local.location import default_places, default_store
 from peer.fleet.store.reserve import Reserve, reserve_of
 from peer.gateways.cli.hub import mirror_meant, mirror_options
 from peer.gateways.cli.options import oci_meant, oci_options, s3_meant, s3_options
@@ -345,7 +345,7 @@ def _run(
     meant = cluster_meant(trackers)  # before anything is created
     mirror, gateway = mirror_meant(hf, hf_names), s3_meant(s3, s3_names)
     images = oci_meant(oci, oci_share, oci_from)
-    store = store or default_store()
+    store = store or _default_store()
     try:
         check_commands(meant.but(on_switch=on_switch), store, paths)
         readers = with_servers(readers, server_group, paths)
@@ -416,3 +416,13 @@ def _run(
             running.wait()
         except KeyboardInterrupt:
             echo("stopping")
+
+
+def _default_store() -> Path:
+    if (store := default_store()) != (lasting := default_places()[0]):
+        echo(
+            f"warning: the store lies in the cache, and may hold the only copy of a push. Stop the "
+            f"agent, and rename {store} to {lasting}",
+            err=True,
+        )
+    return store

@@ -225,7 +225,8 @@ def unpin(contents: tuple[str, ...], store: Path | None, as_json: bool) -> None:
 def rm(
     contents: tuple[str, ...], yes: bool, store: Path | None, trackers: str | None, as_json: bool
 ) -> None:
-    """Remove these versions, unless they are in use. Files that other versions share stay.
+    """Remove these versions, unless a program is reading them. Files that other versions share
+    stay. The path of a placed version is broken until the agent has fetched it again.
 
     The command asks you first if this host has the last copy of a version, if the cluster counts on
     its copy, or if the trackers do not answer. Without a terminal, it then removes nothing and

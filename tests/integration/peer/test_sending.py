@@ -115,6 +115,7 @@ def test_a_refused_destination_stays_and_does_not_use_the_token_up(photos, tmp_p
         with pytest.raises(peer.Occupied, match="-o PATH") as refusal:
             peer.receive(sending.token, dest)
         assert "update" not in str(refusal.value)
+        assert str(refusal.value).endswith("-o ./" if dest == "." else "-o FOLDER/")
         assert files_in(tmp_path / "here") == {"photos/own": b"mine"}
         assert files_in(peer.receive(sending.token, tmp_path / "far/away").path) == FILES
         assert sending.wait(LIMIT_S)
@@ -237,6 +238,7 @@ def test_who_repeats_the_command_counts_once(photos):
         assert not sending.wait(0)
         peer.receive(sending.token, "other")
         assert sending.wait(LIMIT_S)
+    assert events[-1].endswith("(2 of 2, in a further copy under that name)")
 
 
 def test_a_new_token_continues_and_clears_the_old_key(photos, tmp_path, monkeypatch):

@@ -171,7 +171,7 @@ def _claim(top: Path, store: Path, disk: Disk) -> None:
     others = (one for one in disk.names(top) if one != VERSIONS and not one.startswith(BESIDE))
     if owner is None and any(others):
         raise LocalError(f"{top} is not empty; --paths needs a directory of its own")
-    if owner is not None and owner != store.resolve() and top_of(owner).resolve() == top.resolve():
+    if owner is not None and _is_rival(owner, top, store):
         raise LocalError(f"{top} holds the paths of the store {owner}; name another directory")
     disk.unlink(probe, missing_ok=True)
     try:
@@ -192,9 +192,15 @@ def _owner(top: Path, disk: Disk) -> Path | None:
     return Path(os.fsdecode(text)) if text else None
 
 
+def _is_rival(owner: Path, top: Path, store: Path) -> bool:
+    """Return whether another store uses ``top``. Its ``owner`` may also be where ``store`` was
+    before a move."""
+    return owner != store.resolve() and top_of(owner).resolve() == top.resolve()
+
+
 def _vacate(top: Path, store: Path, disk: Disk) -> None:
     """Remove the links and versions that ``store`` has put into ``top``, and nothing else."""
-    if top.is_dir() and _owner(top, disk) == store.resolve():
+    if top.is_dir() and (owner := _owner(top, disk)) and not _is_rival(owner, top, store):
         links = Links(top, disk)
         for link in links.all():
             links.remove(link)

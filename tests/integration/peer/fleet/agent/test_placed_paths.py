@@ -497,6 +497,15 @@ def test_the_directory_is_of_one_store_alone(host: Host) -> None:
     assert {file.stat().st_nlink for file in stored_files(host.store)} == {1}
 
 
+def test_a_moved_store_removes_its_former_paths_and_a_copied_one_leaves_them(host: Host) -> None:
+    host.place({"m@stable": host.stored("one")})
+    store = host.store.directory
+    prepare(store.copy(host.directory / "copy", follow_symlinks=False), None, Readers())
+    assert host.shows("m@stable") == "one"
+    prepare(store.rename(host.directory / "moved"), None, Readers())
+    assert not [*host.top.iterdir()]
+
+
 @pytest.mark.full
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can become another user")
 def test_other_users_read_the_paths_and_nothing_else() -> None:
