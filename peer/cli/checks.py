@@ -38,8 +38,8 @@ def checked(*checks: Callable[[Any], object]) -> Callback:
 def check_name_or_id(text: str) -> None:
     if "://" in text:
         raise BadRequest(
-            "this is a URL, not a name. To give the files at a URL a name, see 'p2p-cluster "
-            "publish --help'"
+            "this is a URL, not a name. Give it a name with 'p2p-cluster publish NAME --origin "
+            "URL', then use NAME"
         )
     check_no_path(text)
     if parse_content_hex(text) is None:
@@ -62,7 +62,7 @@ def check_path_names_it(path: Path, name: str | None) -> None:
     if re.match(r"[a-z][a-z0-9+]+:/", str(path)) and not os.path.lexists(path):
         raise LocalError(
             "PATH is a URL, not a local file; nothing was published. Download the files first, or "
-            "see 'p2p-cluster publish --help'"
+            "use 'p2p-cluster publish NAME --origin URL'"
         )
     if name is None:
         from peer.files.source.scan import share_name  # only commands that publish need it
