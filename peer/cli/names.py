@@ -355,7 +355,7 @@ def _peer_row(peer: PeerRecord) -> tuple[str, ...]:
 
 
 def _check_no_tag(reference: str) -> None:
-    if isinstance(split_reference(reference)[1], str):
+    if reference.count("@") == 1 and isinstance(split_reference(reference)[1], str):
         raise BadRequest(
             f"{reference} is a tag. 'untag' removes it; to remove its version, give NAME@vN"
         )

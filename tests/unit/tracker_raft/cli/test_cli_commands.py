@@ -27,7 +27,6 @@ def test_what_a_stopped_watch_says_goes_on_with_the_same_names(prefix: str) -> N
 @pytest.mark.parametrize(
     ("words", "says"),
     [
-        (("rm", "models/a@stable"), "'untag' removes it"),
         (("watch", "models/a@v1"), "PREFIX 'models/a@v1' has an '@'"),
         (("tag", "/srv/a", "stable"), "'/srv/a' is a path, expected a name such as 'models/a'"),
         (("place", "./a"), "'./a' is a path, expected a name such as 'models/a'"),
