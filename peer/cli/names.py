@@ -354,13 +354,6 @@ def _peer_row(peer: PeerRecord) -> tuple[str, ...]:
     return peer.peer, peer.address, "all" if peer.complete else "part", peer.zone
 
 
-def _check_no_tag(reference: str) -> None:
-    if reference.count("@") == 1 and isinstance(split_reference(reference)[1], str):
-        raise BadRequest(
-            f"{reference} is a tag. 'untag' removes it; to remove its version, give NAME@vN"
-        )
-
-
 @click.command(
     short_help="Remove a name.",
     help="""\
@@ -383,7 +376,7 @@ def _check_no_tag(reference: str) -> None:
       p2p-cluster rm models/a --expect 3
     """,
 )
-@click.argument("name", callback=checked(check_no_path, _check_no_tag, split_version))
+@click.argument("name", callback=checked(check_no_path, split_version))
 @click.option(
     "--expect",
     "expected",

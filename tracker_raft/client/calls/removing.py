@@ -9,8 +9,7 @@ from tracker_raft.client.calls.conditions import conditionally, target_of
 from tracker_raft.client.calls.writing import WritingCalls
 from tracker_raft.client.decoding import Files, read_key
 from tracker_raft.client.references import Reference
-from tracker_raft.errors import BadRequest
-from tracker_raft.protocol.fields import split_reference
+from tracker_raft.protocol.fields import split_version
 from tracker_raft.protocol.files import Remove, RemoveIf
 from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.arguments import Duration, checked_methods
@@ -49,11 +48,7 @@ class RemovingCalls(WritingCalls):
             >>> removed = client.remove("models/a@v3")
         """
         name, content, deadline_s = target_of(self, name, deadline_s)
-        if isinstance(which := split_reference(name)[1], str):
-            raise BadRequest(
-                f"{name!r} names a tag, and only a name or NAME@vN can be removed; nothing was "
-                f"removed. 'untag' removes a tag, and leaves its version"
-            )
+        which = split_version(name)[1]
         fields = name, b"", content, () if which is None else None
         operation = Remove(*fields) if expected is None else RemoveIf(*fields, expected)
         deadline = self._deadline(deadline_s)

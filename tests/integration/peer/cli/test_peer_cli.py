@@ -189,7 +189,7 @@ def test_a_name_that_cannot_be_is_wrong_use(run: Run, tmp_path: Path) -> None:
         (("get", "../x"), "'..' segment"),
         (("peers", "a@"), "tag is ''"),
         (("rm", "a@b@v1"), "'@'"),
-        (("rm", "a@stable"), "'untag' removes it"),
+        (("rm", "a@stable"), "'untag' removes a tag"),
         (("get", "a", "-o", ""), "'--output': it is empty; use './' for the current directory"),
         (("follow", "a", "-o", ""), "'--output': it is empty"),
         (("share", ""), "'PATH': it is empty"),
