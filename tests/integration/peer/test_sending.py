@@ -107,6 +107,17 @@ def test_a_file_keeps_its_name_inside_a_folder(photos, tmp_path, name):
     assert files_in(tmp_path / "here") == {"own": b"mine", name: FILES[name]}
 
 
+def test_the_advice_after_a_refused_working_directory_puts_the_folder_inside(photos, tmp_path):
+    (tmp_path / "here/own").write_text("mine")
+    with send(photos) as sending:
+        with pytest.raises(peer.Occupied) as refusal:
+            peer.receive(sending.token, ".")
+        peer.receive(sending.token, str(refusal.value).rpartition("-o ")[2])
+        assert sending.wait(LIMIT_S)
+    inside = {f"photos/{path}": data for path, data in FILES.items()}
+    assert files_in(tmp_path / "here") == {"own": b"mine", **inside}
+
+
 @pytest.mark.parametrize("dest", [None, "photos", "."])
 def test_a_refused_destination_stays_and_does_not_use_the_token_up(photos, tmp_path, dest):
     (tmp_path / "here/photos").mkdir()

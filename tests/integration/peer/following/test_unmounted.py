@@ -34,8 +34,7 @@ def test_the_next_version_waits_for_the_next_mount(
             mounts.enter_context(mounted(kind, tmp_path))
             assert second.result(LIMIT_S).version == 2
             wait_until(lambda: bytes_at(tmp_path / "disk/d/weights") == b"two", "the copy")
-            only = [volume / "d/weights"]
-            wait_until(lambda: [*(volume / "d").iterdir()] == only, "no hidden name is left")
+        assert [one.name for one in (volume / "d").iterdir()] == ["weights"]
 
 
 def test_an_unmount_during_a_fetch_leaves_the_mount_point_empty(

@@ -4,6 +4,7 @@ import os
 
 import pytest
 
+from peer.fleet.cli.agent import _default_store
 from peer.fleet.store.local.location import default_store, find_store
 from peer.fleet.store.store import ContentStore
 from tracker_raft.support.system.user_dirs import user_cache, user_data
@@ -28,10 +29,12 @@ def test_a_new_store_outlasts_the_cache_and_the_directory_of_up(home):
     assert find_store(None) == store
 
 
-def test_a_store_in_the_cache_stays_in_use_until_it_is_moved():
+def test_a_store_in_the_cache_stays_in_use_with_a_warning_until_it_is_moved(capsys):
     new, old = default_store(), user_cache() / "store"
     ContentStore(old)
-    assert default_store() == find_store(None) == old
+    assert _default_store() == find_store(None) == old
+    assert f"rename {old} to {new}" in capsys.readouterr().err
     new.parent.mkdir(parents=True)
     old.rename(new)
-    assert default_store() == find_store(None) == new
+    assert _default_store() == find_store(None) == new
+    assert not capsys.readouterr().err
