@@ -36,7 +36,7 @@ import psutil
 
 from bench.harness import measure
 from bench.harness.fleets import Fleet, Writer, cpu_s
-from bench.harness.waiting import end_of
+from bench.harness.waiting import end_of, wait_until
 from tracker_raft.testing.conditions import CUT
 from tracker_raft.testing.network import CLIENTS, between
 
@@ -235,10 +235,12 @@ def _strike(fleet: Fleet, fault: Fault, node: str) -> tuple[float, float]:
         victim = psutil.Process(pid)
         struck = time.monotonic()
         os.kill(pid, SIGNALS[fault])
-        while victim.status() != psutil.STATUS_STOPPED:
-            if time.monotonic() > struck + GONE_S:
-                raise TimeoutError(f"process {pid} is {victim.status()} {GONE_S} s after {fault}")
-            time.sleep(POLL_S)
+        wait_until(
+            lambda: victim.status() == psutil.STATUS_STOPPED,
+            f"process {pid} stops after {fault}",
+            poll_s=POLL_S,
+            limit_s=GONE_S,
+        )
     return struck, time.monotonic()
 
 

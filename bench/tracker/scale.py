@@ -32,6 +32,7 @@ import psutil
 
 from bench.harness import clients, fleets, measure
 from bench.harness.clients import Client, Tally
+from bench.harness.waiting import wait_until
 from bench.tracker.our_clients import OurLookups, our_publishes
 from bench.tracker.publish import Contender
 from bench.tracker.snapshot import filled
@@ -110,10 +111,12 @@ def catch_up(fleet: fleets.OurFleet, operations: int) -> dict[str, float]:
     fleet.start(follower)
     started_s = time.perf_counter() - begun_s
     with TrackerClient([fleet.endpoint_of(follower)]) as client:
-        while int(client.status()["applied"]) < last:
-            if time.perf_counter() - begun_s > CATCH_UP_S:
-                raise TimeoutError(f"{follower} has not caught up within {CATCH_UP_S} s")
-            time.sleep(POLL_S)
+        wait_until(
+            lambda: int(client.status()["applied"]) >= last,
+            f"{follower} catches up",
+            poll_s=POLL_S,
+            limit_s=CATCH_UP_S,
+        )
     return {
         "caught_up_s": time.perf_counter() - begun_s,
         "cpu_s": fleets.cpu_s(fleet)[follower],
