@@ -194,7 +194,7 @@ def _owner(top: Path, disk: Disk) -> Path | None:
 
 def _is_rival(owner: Path, top: Path, store: Path) -> bool:
     """Return whether another store uses ``top``. Its ``owner`` may also be where ``store`` was
-    before a move."""
+    before a move. An absent owner is not merely unmounted, since it shares a mount with ``top``."""
     return owner != store.resolve() and top_of(owner).resolve() == top.resolve()
 
 

@@ -45,15 +45,22 @@ def _user_with(ends: tuple[End, End]) -> int | None:
 
     # Most callers are this process, or have started a moment ago.
     for number in dict.fromkeys([os.getpid(), *reversed(psutil.pids())]):
-        for _ in range(ATTEMPTS):
-            try:
-                process = psutil.Process(number)
-                connected = (one for one in process.net_connections("tcp") if one.raddr)
-                if any((end_of(one.laddr), end_of(one.raddr)) == ends for one in connected):
-                    return int(process.uids().effective)
-            except OSError:
-                continue
-            except psutil.Error, RuntimeError:  # it is another user's, or has no descriptors
-                pass
-            break
+        if (user := _user_if_connected(number, ends)) is not None:
+            return user
+    return None
+
+
+def _user_if_connected(number: int, ends: tuple[End, End]) -> int | None:
+    import psutil
+
+    for _ in range(ATTEMPTS):
+        try:
+            process = psutil.Process(number)
+            connected = (one for one in process.net_connections("tcp") if one.raddr)
+            has_it = any((end_of(one.laddr), end_of(one.raddr)) == ends for one in connected)
+            return int(process.uids().effective) if has_it else None
+        except psutil.Error, RuntimeError:  # it is another user's, or has no descriptors
+            return None
+        except OSError:
+            continue
     return None
