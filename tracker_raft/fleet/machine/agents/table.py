@@ -184,8 +184,8 @@ class AgentTable:
         self.all: Sized = self._agents
         self._per_key: dict[str, int] = {}
         """Number of agents of each key."""
-        self._per_zone: dict[str, int] = {}
-        """Number of live agents in each zone."""
+        self._per_zone: dict[str, dict[str, int]] = {}
+        """Number of live agents by store, which is "" for the fleet, and then by zone."""
         self._per_host: dict[str, int] = {}
         self._ends: SortedList[tuple[int, str]] = SortedList()
         """The next deadline of each agent as (time, peer): a live agent is then gone, and a gone
@@ -313,7 +313,9 @@ class AgentTable:
             _tally(self._per_key, actor.key, change)
         _tally(self._per_host, agent.about.host, change)
         if not agent.gone:
-            _tally(self._per_zone, agent.zone, change)
+            _tally(zones := self._per_zone.setdefault(agent.store, {}), agent.zone, change)
+            if not zones:
+                del self._per_zone[agent.store]
         peers = self.gone_peers if agent.gone else self.live_peers
         if change > 0:
             peers.add(agent.peer)
@@ -331,8 +333,12 @@ class AgentTable:
 
     @property
     def zones(self) -> int:
-        """The number of zones with a live agent."""
-        return len(self._per_zone)
+        """The most zones that the fleet, or any one store, has live agents in."""
+        return max(map(len, self._per_zone.values()), default=0)
+
+    def zones_of(self, store: str) -> int:
+        """Return the number of zones with a live instance of ``store``. "" stands for the fleet."""
+        return len(self._per_zone.get(store, ()))
 
     @property
     def hosts(self) -> int:

@@ -182,7 +182,7 @@ class Choice:
         return mark is Mark.LEAVING or (mark is None and self._pressure.is_over(peer))
 
     def _is_spread(self, demand: Demand, zones: Collection[str]) -> bool:
-        return len(zones) >= min(demand.copies, self._agents.zones)
+        return len(zones) >= min(demand.copies, self._state.zones_for(demand))
 
     def _is_enough(self, demand: Demand, best: list[Candidate]) -> bool:
         """Return whether ``best`` has enough able agents in enough zones, so that no others need to
@@ -241,7 +241,7 @@ class Choice:
     ) -> list[Candidate]:
         able, others = list[Candidate](), list[Candidate]()
         hosts: dict[str, set[str]] = {}
-        full, zone_of = set[str](), self._agents.zone_of
+        full, zone_of, zones = set[str](), self._agents.zone_of, self._state.zones_for(demand)
         for agent in agents:
             if zone_of[agent.peer] in full or agent.peer in seen or not may_have(agent):
                 continue
@@ -256,7 +256,7 @@ class Choice:
                 hosts.setdefault(one.zone, set()).add(one.host)
                 if len(hosts[one.zone]) >= demand.copies:
                     full.add(one.zone)
-                if len(hosts) >= demand.copies or len(full) == self._agents.zones:
+                if len(hosts) >= demand.copies or len(full) == zones:
                     break
             elif is_hopeful:
                 others.append(one)

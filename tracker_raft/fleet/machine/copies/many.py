@@ -114,7 +114,7 @@ class ManyCopies:
         return {*map(self._agents.zone_of.__getitem__, peers)}
 
     def _lacks_a_zone(self, demand: Demand, able: Set[str]) -> bool:
-        most = min(demand.copies, self._agents.zones)
+        most = min(demand.copies, self._state.zones_for(demand))
         return most > 1 and len(self._zones(able)) < most
 
     def _staying(

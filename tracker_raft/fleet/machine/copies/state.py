@@ -18,7 +18,7 @@ from tracker_raft.fleet.machine.copies.pressure import Pressure
 from tracker_raft.fleet.machine.copies.servers import Servers
 from tracker_raft.fleet.machine.copies.spares import Spares
 from tracker_raft.fleet.machine.pushed_versions import PushedVersions
-from tracker_raft.fleet.protocol.agents import FetchState
+from tracker_raft.fleet.protocol.agents import STORE_LABEL, FetchState, parse_labels
 from tracker_raft.machine.access.namespaces import NamespaceTable
 from tracker_raft.machine.names.registry import Registry
 from tracker_raft.machine.snapshot.digest import Digest
@@ -123,6 +123,14 @@ class CopyState:
         """Return the content that an agent works on for a demand."""
         base = self.base_first(demand, agent)
         return demand.content if base is None else bytes(base.content)
+
+    def store_of(self, demand: Demand) -> str:
+        """Return the :class:`peer.Store` whose instances meet a demand, or "" for the fleet."""
+        return parse_labels(demand.on).get(STORE_LABEL, "") if self.features.stores else ""
+
+    def zones_for(self, demand: Demand) -> int:
+        """Return the most zones over which the copies of a demand could spread."""
+        return self.agents.zones_of(self.store_of(demand))
 
     def is_limited(self, demand: Demand) -> bool:
         """Whether a demand is a placement whose reference has a concurrency limit."""

@@ -35,7 +35,6 @@ from tracker_raft.fleet.machine.legacy.eviction8 import Eviction8
 from tracker_raft.fleet.machine.legacy.eviction9 import Eviction9
 from tracker_raft.fleet.machine.pushed_versions import PushedVersions
 from tracker_raft.fleet.protocol import copies as ops
-from tracker_raft.fleet.protocol.agents import STORE_LABEL, parse_labels
 from tracker_raft.machine.access.namespaces import NamespaceTable, View
 from tracker_raft.machine.names.registry import Registry
 from tracker_raft.machine.snapshot.digest import Digest
@@ -349,9 +348,7 @@ class CopyTable:
     def store_of(self, versioned: str) -> str:
         """Return the :class:`peer.Store` that keeps a version, or ""."""
         demand = self.demands.all.get((versioned, KEPT))
-        if demand is None or not self._features.stores:
-            return ""
-        return parse_labels(demand.on).get(STORE_LABEL, "")
+        return "" if demand is None else self._state.store_of(demand)
 
     def require_storeless(self, versioned: str) -> None:
         """Raise :class:`Conflict` if a store keeps a version. A version has one request for copies,
