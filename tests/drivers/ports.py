@@ -8,7 +8,8 @@ from collections import deque
 from contextlib import suppress
 from itertools import count, islice
 
-from tracker_raft.config import HTTP_PORT_OFFSET
+from tracker_raft.config import HTTP_PORT_OFFSET, Address
+from tracker_raft.identity import own_clusters
 from tracker_raft.support.system import port_range
 
 HELD_MAX = 256
@@ -36,8 +37,14 @@ def free_pair() -> int:
 
 
 def _hold_with(*offsets: int) -> int:
-    if sys.platform == "win32":
-        return _next_free_with(*offsets)
+    """Skip the ports of stopped clusters, because clients would use their identity there."""
+    choose = _next_free_with if sys.platform == "win32" else _any_free_with
+    while own_clusters.is_remembered(Address("127.0.0.1", port := choose(*offsets))):
+        pass
+    return port
+
+
+def _any_free_with(*offsets: int) -> int:
     while True:
         port = _hold(0)
         with suppress(OSError, OverflowError):
