@@ -115,7 +115,7 @@ def catch_up(fleet: fleets.OurFleet, operations: int) -> dict[str, float]:
             lambda: int(client.status()["applied"]) >= last,
             f"{follower} catches up",
             poll_s=POLL_S,
-            limit_s=CATCH_UP_S,
+            limit_s=begun_s + CATCH_UP_S - time.perf_counter(),
         )
     return {
         "caught_up_s": time.perf_counter() - begun_s,
