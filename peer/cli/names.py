@@ -30,7 +30,8 @@ from tracker_raft.errors import BadRequest, NotFound
 from tracker_raft.fleet.client.results import Placement, Rollout
 from tracker_raft.fleet.client.shortfalls import Shortfall, shortfalls
 from tracker_raft.origins.client import OriginState
-from tracker_raft.protocol.fields import parse_content_hex, split_reference, split_version
+from tracker_raft.protocol.fields import parse_content_hex, split_reference
+from tracker_raft.protocol.files import version_to_remove
 from tracker_raft.protocol.operation import Level
 from tracker_raft.protocol.records import FileRecord, PeerRecord
 from tracker_raft.support.output.printing import echo, echo_lines, print_table
@@ -376,7 +377,7 @@ def _peer_row(peer: PeerRecord) -> tuple[str, ...]:
       p2p-cluster rm models/a --expect 3
     """,
 )
-@click.argument("name", callback=checked(check_no_path, split_version))
+@click.argument("name", callback=checked(check_no_path, version_to_remove))
 @click.option(
     "--expect",
     "expected",
@@ -391,7 +392,7 @@ def rm(name: str, expected: int | None, yes: bool, trackers: str | None, as_json
     with TrackerClient(settings=cluster_meant(trackers)) as client:
         placed = placements_of(client, name.partition("@")[0])
         if not yes and can_ask():
-            _confirm(name, uses(split_version(name)[1], [found for _, found in placed]))
+            _confirm(name, uses(version_to_remove(name), [found for _, found in placed]))
         try:
             removed = client.remove(name, expected=expected)
         except NotFound:

@@ -151,15 +151,9 @@ def check_new_name(value: object) -> str:
 
 def split_version(text: object) -> tuple[str, int | None]:
     """Split a reference into its name and version: ``a@v3`` gives ("a", 3), and ``a`` gives ("a",
-    None) for the newest. A tag raises :class:`BadRequest`, since a removal takes none."""
+    None) for the newest. Raises :class:`BadRequest`."""
     if type(text) is str and (match := _VERSIONED.fullmatch(text)):
         return check_name(match["name"]), int(match["version"])
-    if type(text) is str and text.count("@") == 1:
-        split_reference(text)  # it names what is wrong with a mistyped one
-        raise BadRequest(
-            f"{text!r} names a tag, and only a name or NAME@vN can be removed; nothing was "
-            f"removed. 'untag' removes a tag, and leaves its version"
-        )
     return check_name(text), None
 
 

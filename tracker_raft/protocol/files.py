@@ -258,6 +258,17 @@ def plain_numbers(sizes: Sequence[Any], manifests: Sequence[Any], pieces: Sequen
     )
 
 
+def version_to_remove(reference: object) -> int | None:
+    """Return the version that a removal names, or None for all. Raises :class:`BadRequest`."""
+    has_one_at = type(reference) is str and reference.count("@") == 1
+    if has_one_at and isinstance(split_reference(reference)[1], str):
+        raise BadRequest(
+            f"{reference!r} names a tag, and only a name or NAME@vN can be removed; nothing was "
+            f"removed. 'untag' removes a tag, and leaves its version"
+        )
+    return split_version(reference)[1]
+
+
 @write("remove", since=1, role=PUBLISHER, names="name", phrase="removed {name}")
 class Remove(Operation, frozen=True):
     """Remove a name with all its versions, or one version of it (``a@v3``).
@@ -280,7 +291,7 @@ class Remove(Operation, frozen=True):
     before cluster version 12."""
 
     def __post_init__(self) -> None:
-        split_version(self.name)
+        version_to_remove(self.name)
         if self.pointer != b"":
             check_signature("pointer", self.pointer)
         check_expected_content(self.expected_content)

@@ -9,8 +9,7 @@ from tracker_raft.client.calls.conditions import conditionally, target_of
 from tracker_raft.client.calls.writing import WritingCalls
 from tracker_raft.client.decoding import Files, read_key
 from tracker_raft.client.references import Reference
-from tracker_raft.protocol.fields import split_version
-from tracker_raft.protocol.files import Remove, RemoveIf
+from tracker_raft.protocol.files import Remove, RemoveIf, version_to_remove
 from tracker_raft.protocol.records import FileRecord
 from tracker_raft.support.arguments import Duration, checked_methods
 
@@ -48,7 +47,7 @@ class RemovingCalls(WritingCalls):
             >>> removed = client.remove("models/a@v3")
         """
         name, content, deadline_s = target_of(self, name, deadline_s)
-        which = split_version(name)[1]
+        which = version_to_remove(name)
         fields = name, b"", content, () if which is None else None
         operation = Remove(*fields) if expected is None else RemoveIf(*fields, expected)
         deadline = self._deadline(deadline_s)
