@@ -39,9 +39,10 @@ def free_pair() -> int:
 def _hold_with(*offsets: int) -> int:
     """Skip the ports of stopped clusters, because clients would use their identity there."""
     choose = _next_free_with if sys.platform == "win32" else _any_free_with
-    while own_clusters.is_remembered(Address("127.0.0.1", port := choose(*offsets))):
-        pass
-    return port
+    for _ in port_range.chosen():
+        if not own_clusters.is_remembered(Address("127.0.0.1", port := choose(*offsets))):
+            return port
+    raise AssertionError("each free port belongs to a stopped cluster")
 
 
 def _any_free_with(*offsets: int) -> int:
