@@ -35,7 +35,7 @@ def find_store(agent: str | None) -> Path | None:
         with suppress(OSError):
             if link.lstat().st_uid == os.geteuid() and _is_own_store(store := link.readlink()):
                 return store
-    return None if agent else _existing_default()
+    return None if agent else _store_among(default_places())
 
 
 def default_places() -> list[Path]:
@@ -54,11 +54,11 @@ def default_store() -> Path:
     has no home directory."""
     if not (places := default_places()):
         raise LocalError(f"{NO_HOME}: name a directory with --store; nothing was done")
-    return _existing_default() or places[0]
+    return _store_among(places) or places[0]
 
 
-def _existing_default() -> Path | None:
-    return next(filter(_is_own_store, default_places()), None)
+def _store_among(places: list[Path]) -> Path | None:
+    return next(filter(_is_own_store, places), None)
 
 
 @contextmanager
