@@ -448,11 +448,13 @@ class Replica:
         if payload is None:
             self.machine.skip(index)
             return None
+        begun_s = self._time()
         applied = self.machine.apply(index, payload)
         if applied.stop is not None:
             raise FatalReplicaError(f"entry {index}: {applied.stop}")
         if index % CHECK_EVERY == 0:
             self._divergence.applied(index, self.machine.state_hash)
+        self.snapshots.replay_s += self._time() - begun_s
         return index, applied
 
     def role_changed(self, old: Role, new: Role) -> None:

@@ -1,9 +1,9 @@
 """Takes snapshots, so that the log stays short, and brings lagging followers up to date with them.
 
 This is the shell around :mod:`tracker_raft.raft.snapshot.file`. A snapshot is due when enough was
-logged since the last one, in proportion to its size. So snapshots take a constant share of the work
-of logging. The machine is read in slices with pauses between them, so the loop is never blocked for
-long.
+logged since the last one, in bytes or in the time to apply it, and in proportion to its size. So
+snapshots take a constant share of the work of logging. The machine is read in slices with pauses
+between them, so the loop is never blocked for long.
 
 Rules
 -----
@@ -27,7 +27,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import NamedTuple, Protocol
 
-from tracker_raft.config import NodeConfig
+from tracker_raft.config import MIB, NodeConfig
 from tracker_raft.errors import LocalError, P2PError, ShuttingDown, Unavailable, Unsupported
 from tracker_raft.machine.snapshot.cursor import SnapshotCursor
 from tracker_raft.machine.tracker_machine import TrackerMachine
@@ -107,6 +107,8 @@ class SnapshotManager:
         start = 0 if durable is None else durable.index
         found = sum(len(command) for command, index, _ in journal[:] if index > start)
         self._bytes_at_last = journal.bytes_added - found
+        self.replay_s = 0.0
+        """The time that the entries since the last snapshot took to apply. The host adds to it."""
         self._replayed_from = journal.last_index
         """The last index that the log had at the start. No snapshot is due before that entry is
         applied."""
@@ -192,7 +194,7 @@ class SnapshotManager:
         term = self._journal.term_at(machine.applied)
         if term is None:
             return
-        self._bytes_at_last = self._journal.bytes_added
+        self._count_anew()
         self._making = making = _Making(machine.begin_snapshot(), term)
         self._clear(NAME_MAKING)
         members = self._host.members_at(machine.applied)
@@ -202,9 +204,13 @@ class SnapshotManager:
         if self._wanted:
             return True
         logged = self._journal.bytes_added - self._bytes_at_last
-        last = 0 if self.durable is None else self.durable.size
-        enough = max(self._policy.log_bytes_min, last)
-        return logged >= enough and machine.applied >= self._replayed_from
+        policy, last = self._policy, 0 if self.durable is None else self.durable.size
+        is_long = logged >= max(policy.log_bytes_min, last)
+        is_slow = self.replay_s >= max(policy.replay_s_min, policy.replay_s_per_mib * last / MIB)
+        return (is_long or is_slow) and machine.applied >= self._replayed_from
+
+    def _count_anew(self) -> None:
+        self._bytes_at_last, self.replay_s = self._journal.bytes_added, 0.0
 
     def _write(self, making: _Making, data: bytes) -> None:
         offset, making.offset = making.offset, making.offset + len(data)
@@ -419,7 +425,7 @@ class SnapshotManager:
         self._installing = False
         self.durable = snapshot
         self.installs += 1
-        self._bytes_at_last = self._journal.bytes_added
+        self._count_anew()
         self._host.install(snapshot, machine, leader)
         self._compact()
         self._wanted.notify(self.durable)

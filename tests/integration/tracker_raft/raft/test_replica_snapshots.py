@@ -64,6 +64,14 @@ async def test_a_node_comes_back_from_its_snapshot_and_the_log_behind_it(tmp_pat
         await client.write(1)
 
 
+@story
+async def test_the_time_to_apply_entries_leads_to_a_snapshot(tmp_path: Path) -> None:
+    async with cluster(tmp_path, 1, snapshots=SnapshotPolicy(replay_s_min=1e-9)) as (node,):
+        await leader_of([node])
+        await Client(node).write(20)
+        await until(lambda: node.replica.snapshots.made > 0)
+
+
 @pytest.mark.full
 @story
 async def test_a_node_that_lags_behind_the_log_catches_up_by_snapshot(tmp_path: Path) -> None:

@@ -11,6 +11,7 @@ import pytest
 from keeper_driver import SMALL, Clock, Side, pair
 from machine_driver import publish
 
+from tracker_raft.config import MIB
 from tracker_raft.machine.snapshot.cursor import SnapshotCursor
 from tracker_raft.machine.tracker_machine import TrackerMachine
 from tracker_raft.protocol.wire import Message
@@ -77,6 +78,34 @@ def test_the_next_one_waits_until_as_much_was_logged_as_the_last_is_large(
         side.manager.consider()
         assert side.journal.bytes_added - before <= last.size + 200
     assert side.journal.bytes_added - before >= last.size
+
+
+def test_a_short_log_that_is_slow_to_apply_makes_one_due(side: Side, clock: Clock) -> None:
+    """Broken: a restart replays for minutes, or a slow entry makes a snapshot each time."""
+    side.write(1)
+    side.manager.replay_s += 0.9 * SMALL.replay_s_min
+    side.manager.consider()
+    assert not side.making
+    side.manager.replay_s += 0.2 * SMALL.replay_s_min
+    side.manager.consider()
+    assert side.making
+    clock.run(lambda: not side.making)
+    side.write(1)
+    side.manager.consider()
+    assert not side.making
+
+
+def test_a_large_state_allows_a_longer_replay(side: Side) -> None:
+    """Broken: each snapshot is replaced before a follower has installed it."""
+    side.write(1)
+    side.manager.durable = replace(side.snapshot(), size=100 * MIB)
+    side.write(1)
+    side.manager.replay_s += 99 * SMALL.replay_s_per_mib
+    side.manager.consider()
+    assert not side.making
+    side.manager.replay_s += 2 * SMALL.replay_s_per_mib
+    side.manager.consider()
+    assert side.making
 
 
 def test_none_is_made_of_a_state_that_has_one(side: Side, clock: Clock) -> None:
