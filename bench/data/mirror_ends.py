@@ -25,6 +25,8 @@ def hub(host: str, top: str) -> None:
 
 def client(url: str, place: str, repo: str = "") -> None:
     """After a line, downloads ``repo`` from the endpoint ``url``, or else the file at ``url``."""
+    for inherited in [name for name in os.environ if name.startswith("HF_")]:
+        del os.environ[inherited]
     os.environ.update(HF_ENDPOINT=url, HF_HOME=f"{place}-home", no_proxy="*")
     os.environ["HF_HUB_DISABLE_PROGRESS_BARS"] = "1"
     os.environ["HF_HUB_DISABLE_XET"] = "1"  # the Hub of the benchmark only pretends to have it
