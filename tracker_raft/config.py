@@ -230,8 +230,8 @@ class SnapshotPolicy(Struct, frozen=True):
     """Time spent applying entries after which the next snapshot is taken, however short the log is.
     A restart spends that time again."""
     replay_s_per_mib: float = 0.3
-    """That time for each MiB of the last snapshot, if that is longer. It exceeds the time to load
-    the snapshot, so that a follower can install one before the next replaces it."""
+    """That time for each MiB of the last snapshot, if that is longer. Writing the snapshot takes
+    about a tenth of it."""
     entries_kept: int = 1_000
     """Log entries kept before a snapshot, so that a slightly lagging follower needs no snapshot."""
     slice_rows: int = 1_000

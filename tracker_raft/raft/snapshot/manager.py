@@ -108,7 +108,8 @@ class SnapshotManager:
         found = sum(len(command) for command, index, _ in journal[:] if index > start)
         self._bytes_at_last = journal.bytes_added - found
         self.replay_s = 0.0
-        """The time that the entries since the last snapshot took to apply. The host adds to it."""
+        """The time that the entries since the last snapshot took to apply, or those since the last
+        offer to a follower. The host adds to it."""
         self._replayed_from = journal.last_index
         """The last index that the log had at the start. No snapshot is due before that entry is
         applied."""
@@ -306,6 +307,7 @@ class SnapshotManager:
             return
         self._offered_s[node] = now_s + self._policy.offer_period_s
         self._offers += 1
+        self.replay_s = 0.0  # a newer snapshot would make the transfer start again
         offer = {
             "type": "snapshot_offer",
             "number": self._offers,

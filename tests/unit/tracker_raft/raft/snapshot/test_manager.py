@@ -96,7 +96,7 @@ def test_a_short_log_that_is_slow_to_apply_makes_one_due(side: Side, clock: Cloc
 
 
 def test_a_large_state_allows_a_longer_replay(side: Side) -> None:
-    """Broken: each snapshot is replaced before a follower has installed it."""
+    """Broken: a busy tracker spends much of its time on snapshots."""
     side.write(1)
     side.manager.durable = replace(side.snapshot(), size=100 * MIB)
     side.write(1)
@@ -106,6 +106,24 @@ def test_a_large_state_allows_a_longer_replay(side: Side) -> None:
     side.manager.replay_s += 2 * SMALL.replay_s_per_mib
     side.manager.consider()
     assert side.making
+
+
+def test_a_slow_log_does_not_replace_the_snapshot_that_a_follower_receives(
+    two: tuple[Side, Side], clock: Clock
+) -> None:
+    """Broken: a follower on a slow link never catches up with a busy leader."""
+    leader, _ = two
+    leader.line.spoils = lambda message: None
+    leader.write(1)
+    for _ in range(5):
+        leader.manager.offer("n2")
+        clock.run(seconds=SMALL.offer_period_s)
+        leader.manager.replay_s += 0.6 * SMALL.replay_s_min
+        leader.manager.consider()
+        assert not leader.making
+    leader.manager.replay_s += 0.6 * SMALL.replay_s_min
+    leader.manager.consider()
+    assert leader.making
 
 
 def test_none_is_made_of_a_state_that_has_one(side: Side, clock: Clock) -> None:
