@@ -307,14 +307,17 @@ class Download:
             if self.store is not None:
                 self.store.close()
         saved = 0 if self.deltas is None else self.deltas.bytes_saved
+        with self.changed:  # dials may still be ending
+            bytes_by_peer = self._peers.bytes_by_peer
+            banned = tuple(f"{peer} {reason}" for peer, reason in self.swarm.banned.items())
         return Fetched(
             path=self._destination,
             content=ContentId(self.content),
             bytes=store.selected.size,
             seconds=seconds,
-            peers=len(self._peers.bytes_by_peer),
-            banned=tuple(f"{peer} {reason}" for peer, reason in self.swarm.banned.items()),
-            bytes_by_peer=self._peers.bytes_by_peer,
+            peers=len(bytes_by_peer),
+            banned=banned,
+            bytes_by_peer=bytes_by_peer,
             bytes_resumed=store.bytes_at_start + saved,
             bytes_repeated=self._copies.bytes if self._copies else 0,
             bytes_saved=saved,
