@@ -97,6 +97,11 @@ class Host:
         """Return what a program of :meth:`start` has printed so far."""
         return self._logs[process].read_text()
 
+    def logs_with_tracebacks(self) -> list[str]:
+        """Return the output of each program of :meth:`start` that has printed a traceback."""
+        texts = (log.read_text(errors="replace") for log in self.home.glob("*.log"))
+        return [text for text in texts if '  File "' in text]
+
     def serve(self, *words: object) -> subprocess.Popen[bytes]:
         """``p2p-cluster share`` or ``agent``, from the moment it serves."""
         return self.start(*PROGRAM, *words, ready="serving")
@@ -179,7 +184,13 @@ def bare_hosts(count: int, folder: Path, source: Path = ROOT) -> Iterator[list[H
             host.space.ip(
                 "link set lo up", f"addr add {host.address}/24 dev eth0", "link set eth0 up"
             )
-        yield made
+        try:
+            yield made
+        except Exception as error:
+            for host in made:  # their logs go with their homes
+                for text in host.logs_with_tracebacks():
+                    error.add_note(f"{host.name} has logged:\n{text}")
+            raise
 
 
 def _form_cluster(made: list[Host], tracker_nice: int) -> None:

@@ -142,7 +142,8 @@ def report(
                     click.echo(page.line(row), err=True)
                     result.figures[figure.case] = {**asdict(figure), "ratio": row.ratio}
             except (OSError, ImportError, RuntimeError, SubprocessError) as error:
-                click.echo(f"{name}: {error}", err=True)  # the other cases are still worth having
+                told = "\n".join([str(error), *getattr(error, "__notes__", ())])
+                click.echo(f"{name}: {told}", err=True)  # the other cases are still worth having
                 result.absent[name] = str(error).partition("\n")[0]
         click.echo(f"{name} took {time.monotonic() - begun_s:.0f} s", err=True)
         if rows:

@@ -42,3 +42,11 @@ def test_it_counts_the_wake_ups_of_every_thread() -> None:
     thread.start()
     thread.join()
     assert counts[1] - counts[0] >= 50
+
+
+def test_an_error_keeps_the_tracebacks_that_the_hosts_have_logged(tmp_path: Path) -> None:
+    with pytest.raises(RuntimeError) as raised, bare_hosts(2, tmp_path) as hosts:
+        for host, line in zip(hosts, ["all is well", '  File "cause.py"'], strict=True):
+            host.start("sh", "-c", 'echo "$0"; exec sleep 1000', line, ready=line)
+        raise RuntimeError
+    assert raised.value.__notes__ == ['h1 has logged:\n  File "cause.py"\n']
