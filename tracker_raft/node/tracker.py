@@ -363,8 +363,10 @@ class Tracker:
     def _look_at_disk(self, held: int) -> None:
         """Refresh the facts about the disk. Raises :class:`OSError` if the data directory is no
         longer the one open as descriptor ``held``."""
-        require_there(self.config.data_dir, held)
-        self._disk = DiskFacts.of(self.config.data_dir)
+        try:
+            self._disk = DiskFacts.of(self.config.data_dir)
+        finally:  # this names the cause if the directory has just gone
+            require_there(self.config.data_dir, held)
 
     def _stopped(self, reason: str, *, removed: bool) -> NoReturn:
         if removed:

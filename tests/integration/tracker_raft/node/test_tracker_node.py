@@ -116,6 +116,20 @@ def test_it_joins_trackers_of_the_command_and_its_removal_reaches_the_owner(make
             make("inside", join=line).start()
 
 
+def test_a_directory_that_moves_while_its_disk_is_measured_is_named(make, tmp_path, monkeypatch):
+    measure = composition.DiskFacts.of
+
+    def moved_first(directory):
+        shutil.move(directory, tmp_path / "moved")
+        return measure(directory)
+
+    monkeypatch.setattr(composition, "LOOK_S", 0.01)
+    with pytest.raises(LocalError, match="removed or moved"), make() as node:
+        node.wait_ready(LIMIT_S)
+        monkeypatch.setattr(composition.DiskFacts, "of", moved_first)
+        node.wait_stopped(LIMIT_S)
+
+
 def test_a_failure_that_nobody_awaited_is_raised_by_close(make, tmp_path, monkeypatch):
     monkeypatch.setattr(composition, "LOOK_S", 0.01)
     with pytest.raises(LocalError, match="removed or moved"), make() as node:
